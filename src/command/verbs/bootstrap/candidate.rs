@@ -1,8 +1,9 @@
-//! A node that is listed for a bootstrap, and the connection on which the bootstrap asks it.
+//! Identifies a node that is listed for a bootstrap (the forming of a new cluster), and keeps a connection to it.
 //!
-//! A new connection with TLS costs three round trips before its first request. A bootstrap visits its nodes one after
-//! the other twice, so it keeps one connection to each of them. Otherwise the claims on distant nodes would expire
-//! before the last node is formed.
+//! A bootstrap makes two sequential passes over its nodes: it reserves each node with a *claim* that expires, and then
+//! it forms each node. A new TLS connection costs three round trips before its first request. With a new connection for
+//! every request, the claims on distant nodes would expire before the last node is formed. So the bootstrap keeps one
+//! connection to each node.
 
 use crate::cluster::{AddressSource, in_parallel, operator_failure, retry};
 use margay_client::input::Endpoint;
@@ -16,23 +17,24 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long each address of a name has to say which node it leads to. Some addresses may never answer.
+/// The timeout for resolving a name, and for asking its addresses which node they lead to. Some addresses may never
+/// answer.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node of the list, with its answer about its identity.
+/// A listed node that has reported its identity, and the connection to that node.
 pub(super) struct Candidate<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) info: NodeInfo,
-    /// The newest rules that the node supports.
+    /// The newest rules (cluster version) that the node's binary supports.
     pub(super) newest: Rules,
     line: Mutex<Line>,
 }
 
 impl<'a> Candidate<'a> {
-    /// Asks the node at this endpoint for its identity, until it answers.
+    /// Asks the node at `endpoint` for its identity, and retries until the node answers.
     ///
     /// # Errors
-    /// The node has not answered by the deadline, or the name leads to several nodes.
+    /// Fails if the node has not answered by the deadline, or if the endpoint's name leads to several nodes.
     pub(super) fn find(endpoint: &'a Endpoint, deadline: Deadline) -> Result<Self, Failure> {
         let name = endpoint.to_string();
         let mut line = Line::to(name.clone());
@@ -56,7 +58,8 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// Asks a node until it answers. All requests of a bootstrap are safe to repeat.
+/// Sends a request to a node, and retries after transient errors until the deadline. All requests of a bootstrap are
+/// safe to repeat.
 pub(super) fn ask_with_retries<Q: Question>(
     line: &mut Line,
     question: &Q,
@@ -68,7 +71,8 @@ pub(super) fn ask_with_retries<Q: Question>(
     })
 }
 
-/// Adds the IP addresses of a name that cannot be reached, because they may not be the ones that the operator expects.
+/// Adds the IP addresses of `name` to an `Unreachable` failure, because the name may resolve to other addresses than
+/// the operator expects.
 fn with_addresses(failure: Failure, name: &str) -> Failure {
     if failure.code() != Code::Unreachable || name.parse::<SocketAddr>().is_ok() {
         return failure;
@@ -79,10 +83,11 @@ fn with_addresses(failure: Failure, name: &str) -> Failure {
         .fold(failure, |all, it| all.with("at", it.ip()))
 }
 
-/// Checks that all addresses of a name that answer lead to the node `first`.
+/// Checks that `name` stands for a single node: each of its addresses that answers must lead to the node `first`.
 ///
-/// The name of a headless service of Kubernetes, or of a scaled service of Compose, has an address for each node, and
-/// each host sorts its own address first. Every node would take itself for the whole list, and found its own cluster.
+/// The name of a Kubernetes headless service, or of a scaled Compose service, has an address for each node, and each
+/// host sorts its own address first. Without this check, every node would conclude that it is the only listed node, and
+/// would create its own cluster.
 fn require_one_node(name: &str, first: &NodeInfo) -> Result<(), Failure> {
     let addresses = resolve(name, Deadline::after(ADDRESS_TIMEOUT));
     let mut addresses =

@@ -1,15 +1,17 @@
-//! Reserves all nodes for a bootstrap before the first one is formed. So of two concurrent bootstraps, one changes
-//! nothing.
+//! Reserves all nodes of a bootstrap before the first node is formed, which means made a member of the new cluster.
+//!
+//! Two concurrent bootstraps could otherwise each form some of the same nodes. With reservations (*claims*), one of the
+//! two changes nothing. A claim names the *genesis*, which is the initial configuration of the new cluster.
 //!
 //! ```text
-//!   claim   all nodes, by incarnation     each accepts no other genesis for a while; nothing is stored
-//!   form    all nodes                     only when every node was reserved
-//!   let go  all nodes                     when the attempt failed
+//!   claim     all nodes, one by one     for a while, the node accepts no other genesis; nothing is written to disk
+//!   form      all nodes                 only after every node was reserved
+//!   release   all nodes                 if the attempt has failed
 //! ```
 //!
-//! All attempts claim nodes in the same order, so there is no deadlock: the attempt that gets the last contested node
-//! continues. A node of a version without claims refuses the request. It is formed without a claim, after the usual
-//! check of its identity.
+//! All attempts claim nodes in the same order, sorted by incarnation (the id of a node's data directory). So they
+//! cannot deadlock: one attempt gets all its nodes, and continues. A node whose version does not support claims refuses
+//! the request. Such a node is formed without a claim, after the usual check of its identity.
 
 use super::candidate::{Candidate, ask_with_retries};
 use super::conflict::{ForeignNode, conflict};
@@ -21,16 +23,17 @@ use margay_wire::Refusal;
 use margay_wire::genesis::Genesis;
 use std::time::Duration;
 
-/// How long a node is reserved. The attempt must form it within half of this time, or not at all.
+/// How long a claim reserves a node. The attempt must form the node within half of this time, or not at all.
 const CLAIM_DURATION: Duration = Duration::from_secs(30);
 
-/// How long to wait until a node confirms its release. The claim expires in any case.
+/// How long to wait for a node to confirm that it was released. The claim expires in any case.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Reserves all nodes for this attempt. Returns the deadline for forming them.
+/// Reserves all nodes for this attempt, and returns the deadline for forming them.
 ///
 /// # Errors
-/// The other attempt that has a node. All nodes are released then.
+/// Fails if another attempt still holds a node at the deadline, or if a node cannot be claimed for another reason. All
+/// nodes are released in that case.
 pub(super) fn claim(
     candidates: &[Candidate<'_>],
     genesis: &Genesis,
@@ -40,7 +43,7 @@ pub(super) fn claim(
         let forming = deadline.at_most(CLAIM_DURATION / 2);
         match claim_each(candidates, genesis, deadline) {
             Ok(None) if forming.left().is_some() => return Ok(forming),
-            // All nodes are reserved, but the first ones not for long enough.
+            // All nodes are reserved, but the earliest claims would expire too soon. Claim all nodes again.
             Ok(None) if deadline.left().is_some() => {}
             Ok(None) => return Ok(forming),
             Ok(Some(busy)) if !deadline.pause(PAUSE) => break busy,
@@ -52,7 +55,7 @@ pub(super) fn claim(
     Err(outcome)
 }
 
-/// Releases the nodes. If one does not receive the request, its claim expires.
+/// Releases the claims on all nodes. If a node does not receive the request, its claim expires by itself.
 pub(super) fn release(candidates: &[Candidate<'_>], genesis: &Genesis) {
     let request = Claim {
         genesis: genesis.encode(),
@@ -63,7 +66,8 @@ pub(super) fn release(candidates: &[Candidate<'_>], genesis: &Genesis) {
     });
 }
 
-/// Claims each node once. `Some` is the error about another attempt that has a node at the moment.
+/// Tries once to claim each node, in order. Returns `Ok(None)` on success. Returns `Ok(Some(failure))` if another
+/// attempt currently holds a node, in which case the caller may retry.
 fn claim_each(
     candidates: &[Candidate<'_>],
     genesis: &Genesis,

@@ -1,7 +1,9 @@
-//! Explains what to do when a node of the list belongs to another cluster.
+//! Builds the error message for a bootstrap that lists a node of another cluster, and chooses the advice in it.
 //!
-//! Two attempts that share a node may both have begun, if the nodes' version has no claims. Then the shared node is in
-//! the right cluster. The nodes with the genesis of the attempt that lost are not, because their cluster never existed.
+//! The advice depends on how many listed nodes have already accepted this attempt's genesis (the initial configuration
+//! of its cluster). Nodes of older versions cannot be reserved in advance, so two concurrent attempts that share a node
+//! may both have formed some nodes. The shared node then stays in the cluster that it has joined. If the losing attempt
+//! has formed no quorum, its cluster never existed, and its nodes need newly formatted directories.
 
 use super::candidate::Candidate;
 use crate::cluster::node_names;
@@ -13,19 +15,19 @@ use margay_wire::admin::{Formation, Map, MapNode};
 use margay_wire::genesis::Genesis;
 use std::time::Duration;
 
-/// How long the node may take to tell the nodes of its cluster.
+/// How long to wait for the cluster map of the foreign node, which lists the nodes of its cluster.
 const MAP_TIMEOUT: Duration = Duration::from_secs(3);
 
 const OTHER_NODES: &str = "for another cluster, name nodes that belong to none";
 
-/// A node that belongs to another cluster, and that cluster.
+/// A listed node that belongs to another cluster, with the id and the name of that cluster.
 pub(super) struct ForeignNode<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) cluster: ClusterId,
     pub(super) name: String,
 }
 
-/// The error when a node belongs to another cluster.
+/// Returns the failure for a listed node that belongs to another cluster, with advice on how to proceed.
 pub(super) fn conflict(
     foreign: &ForeignNode<'_>,
     candidates: &[Candidate<'_>],
@@ -58,7 +60,7 @@ pub(super) fn conflict(
     let ours = format!("{names} by an attempt with this name and list");
     let failure = failure.with("formed", ours);
     if holders.len() > genesis.nodes().len() / 2 {
-        // They are a quorum, so their cluster may be in use.
+        // The nodes that have accepted this attempt are a quorum, so their cluster may be in use.
         return failure
             .remedy(format!(
                 "margay status --endpoints {}   shows the cluster of the others",
@@ -74,7 +76,8 @@ pub(super) fn conflict(
         .remedy("too few nodes accepted this attempt, so its cluster was never formed")
 }
 
-/// No node has this attempt. The other cluster may be in use, so the advice never touches its nodes.
+/// Adds advice for the case that no listed node has accepted this attempt. `map` describes the other cluster. That
+/// cluster may be in use, so the advice never suggests wiping its members.
 fn advise(
     failure: Failure,
     foreign: &ForeignNode<'_>,

@@ -1,12 +1,14 @@
-//! The bootstrap that a blank node runs by itself, from `cluster.name`, `cluster.nodes` and `cluster.found_until`.
+//! Lets blank nodes (nodes without a cluster) *found* their cluster: they run the bootstrap themselves, from the
+//! settings `cluster.name`, `cluster.nodes` and `cluster.found_until`.
 //!
-//! Empty disks look the same on the first day and after failed mounts. So the permission to found is a time in the
-//! settings, and every listed node must give it. All nodes run the same attempt side by side, so any of them can finish
-//! it, also after that time.
+//! A node cannot distinguish the empty disk of a new installation from a disk that has failed to mount. So founding is
+//! permitted only until the time `found_until`, and the settings of every listed node must permit it. All nodes run the
+//! same attempt concurrently. Once the attempt has begun, any of them can finish it, even after that time.
 //!
-//! The list names only the first nodes. If those lose their disks before that time, the nodes that joined later still
-//! hold the cluster, and a second one must not be founded beside it. Those members keep dialling the addresses of their
-//! peers. So every listed node must also have listened for some seconds without being contacted by a member.
+//! `cluster.nodes` lists only the initial nodes. If those lose their disks before `found_until`, the nodes that joined
+//! later still hold the cluster's data, and a second cluster must not be founded next to them. Those members keep
+//! trying to connect to the addresses of their peers. So founding also requires that every listed node has listened for
+//! some seconds without being contacted by a member.
 
 use super::candidate::Candidate;
 use super::{Bootstrap, claim_and_form, require_blank_or_same, require_distinct};
@@ -20,18 +22,19 @@ use margay_types::Incarnation;
 use margay_wire::admin::{Formation, MapNode, MapRequest, ServiceState};
 use std::time::Duration;
 
-/// A later time would be a permission that never ends.
+/// How far in the future `cluster.found_until` may be. Without a limit, the permission to found could be permanent.
 pub(in crate::verbs) const AHEAD_SECONDS_MAX: u64 = 24 * 60 * 60;
 pub(in crate::verbs) const FAR_AHEAD: &str = "`cluster.found_until` is more than a day ahead";
 /// The timeout of a step that asks all nodes in parallel. Such a step takes at most seven round trips, with TLS.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time for claiming and forming, which take a round trip each for every node, grows by this much with each node.
+/// The additional timeout per node for reserving and forming the nodes. Each of these two steps takes one round trip
+/// for every node.
 const FORMING_TIME_PER_NODE: Duration = Duration::from_secs(1);
 
-/// Checks that this value of `cluster.found_until` permits a founding now.
+/// Checks that a value of `cluster.found_until`, in Unix seconds, permits founding a cluster now.
 ///
 /// # Errors
-/// Why it does not.
+/// Returns the reason if the time is not set, has passed, or is more than a day ahead.
 pub(in crate::verbs) fn require_founding_open(
     until_seconds: Option<u64>,
 ) -> Result<(), &'static str> {
@@ -43,20 +46,23 @@ pub(in crate::verbs) fn require_founding_open(
     }
 }
 
-/// Such a time permits nothing now, but would on its last day.
+/// Returns whether a value of `cluster.found_until` is more than a day ahead. Such a value does not permit founding
+/// now, but would permit it during the last day before that time.
 pub(in crate::verbs) fn is_far_ahead(until_seconds: u64) -> bool {
     until_seconds > margay_tls::unix_seconds() + AHEAD_SECONDS_MAX
 }
 
-/// The founding of one cluster, as one of its nodes sees it.
+/// Runs the attempts of one node to found its cluster.
 pub(in crate::verbs) struct Founder {
     bootstrap: Bootstrap,
     nodes: Vec<String>,
 }
 
 impl Founder {
+    /// Creates a founder from the node's settings.
+    ///
     /// # Errors
-    /// The name or the list could never make a cluster.
+    /// Fails if `cluster.name` or `cluster.nodes` is invalid, so that no attempt could ever succeed.
     pub(in crate::verbs) fn new(config: &FoundingConfig) -> Result<Self, Failure> {
         argument_value::name(&config.name).map_err(|reason| {
             let failure = Failure::new(Code::ValueRefused).with("setting", "cluster.name");
@@ -69,11 +75,14 @@ impl Founder {
         Ok(Self { bootstrap, nodes })
     }
 
-    /// Tries once to found the cluster, on behalf of the blank node with the incarnation `own`. Also returns `Ok` while
-    /// a node is still listening for members, because that is part of every founding.
+    /// Makes one attempt to found the cluster. `own` is the incarnation (the id of the data directory) of this blank
+    /// node.
+    ///
+    /// Also returns `Ok`, without founding, while a listed node is still listening for existing members. That wait is a
+    /// normal part of every founding.
     ///
     /// # Errors
-    /// What the founding waits for.
+    /// Returns the reason why the cluster cannot be founded at the moment.
     pub(in crate::verbs) fn attempt(
         &self,
         console: &Console,
@@ -85,7 +94,7 @@ impl Founder {
         let is_member = |it: &&Candidate<'_>| it.info.formation != Formation::Blank;
         let member = answers.iter().flatten().find(is_member);
         let has_begun = member.is_some();
-        // This comes before the errors of silent nodes, which may have left that cluster long ago.
+        // Check this before reporting nodes that do not answer, because they may have left that cluster long ago.
         member.map_or(Ok(()), |it| require_known_to(it, own))?;
         let candidates = require_distinct(console, answers)?;
         if !candidates.iter().any(|it| it.info.incarnation == own) {
@@ -107,7 +116,8 @@ impl Founder {
         claim_and_form(console, candidates, &genesis, deadline)
     }
 
-    /// Returns the state of a blank node that agrees to this founding.
+    /// Checks that a blank node agrees to this founding, and returns its state. The node agrees if no member has
+    /// contacted it, it has the same cluster name and node list, and its `cluster.found_until` permits founding.
     fn ask_for_consent(
         &self,
         candidate: &Candidate<'_>,
@@ -142,11 +152,14 @@ impl Founder {
     }
 }
 
-/// Checks that the cluster of `member` counts the node with the incarnation `own`, as it does while its founding is
-/// unfinished. Passes if the member has no map yet; the comparison of the genesis then decides.
+/// Checks that the cluster of `member` includes this node, whose incarnation is `own`. That is the case if this node's
+/// founding has begun but is unfinished.
+///
+/// The check also passes if the member cannot supply a cluster map yet. The caller then decides by comparing the
+/// member's genesis (initial configuration) with that of this attempt.
 ///
 /// # Errors
-/// The cluster exists without this node. The remedy names the command that takes the node in.
+/// Fails if the cluster exists without this node. The remedy names the command that adds the node.
 fn require_known_to(member: &Candidate<'_>, own: Incarnation) -> Result<(), Failure> {
     let map = member
         .line()

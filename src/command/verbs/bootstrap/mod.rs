@@ -1,15 +1,18 @@
-//! `margay bootstrap`: forms a cluster from running blank nodes.
+//! `margay bootstrap`: forms a cluster from running nodes that are *blank*, which means that they belong to no cluster.
+//!
+//! Each node is identified by its *incarnation*, the id of its data directory. The command builds the *genesis* (the
+//! initial configuration: the cluster's name and its first nodes), and sends it to all nodes:
 //!
 //! ```text
-//!   identity       ask all        each is blank, or already part of this attempt
-//!   genesis        built here     from the incarnations, in the order of the list; its hash is the cluster's id
-//!   claim          ask all        reserved for this attempt: see `claims`
-//!   form           send to all    durable on a node before it votes
-//!   leader         wait           until group 0 has one
+//!   identify   ask all nodes       each must be blank, or already part of this attempt
+//!   genesis    built locally       lists the incarnations in the order of --nodes; its hash is the cluster's id
+//!   claim      ask all nodes       reserves them for this attempt: see `claims`
+//!   form       send to all nodes   each node makes the genesis durable before it votes
+//!   leader     wait                until group 0, the cluster's metadata group, has a leader
 //! ```
 //!
-//! The coordinator stores nothing. The same list gives the same genesis, so the command can be repeated from any
-//! machine, wherever an earlier attempt has stopped.
+//! The command itself stores nothing. The same list yields the same genesis, so the command can be repeated from any
+//! host, regardless of the step at which an earlier attempt stopped.
 
 mod candidate;
 mod claims;
@@ -35,10 +38,11 @@ use margay_wire::genesis::{Genesis, GenesisNode};
 use serde::Serialize;
 use std::time::Duration;
 
-/// The longest first start of a node, on a slow disk.
+/// How long a node's first start may take on a slow disk.
 const FIRST_START_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// A bootstrap takes at most this many times as long as a request on a new connection, for each of its nodes.
+/// The factor for estimating how long a bootstrap takes. For each of its nodes, a bootstrap needs at most this many
+/// times the duration of one request on a new connection.
 const REQUEST_TIMES_PER_NODE: u32 = 4;
 
 /// Form a cluster from new nodes that are running
@@ -58,7 +62,7 @@ pub(crate) struct Bootstrap {
     nodes: Vec<Endpoint>,
 }
 
-/// The new cluster, for programs.
+/// The JSON output, which describes the new cluster.
 #[derive(Serialize)]
 struct Report {
     cluster: String,
@@ -83,17 +87,17 @@ pub(super) struct FormedCluster {
 }
 
 impl FormedCluster {
-    /// The id of the cluster.
+    /// Returns the id of the cluster.
     pub(super) fn cluster(&self) -> ClusterId {
         self.genesis.cluster_id()
     }
 }
 
 impl Bootstrap {
-    /// A bootstrap with this name and these nodes, for use by other verbs.
+    /// Creates a bootstrap with the given cluster name and node addresses, for use by other subcommands.
     ///
     /// # Errors
-    /// When the address of a node is invalid.
+    /// Fails if the address of a node is invalid.
     pub(super) fn of(name: &str, nodes: &[String]) -> Result<Self, Failure> {
         let endpoint = |text: &String| text.parse();
         let nodes: Result<Vec<Endpoint>, String> = nodes.iter().map(endpoint).collect();
@@ -126,7 +130,8 @@ impl Bootstrap {
     /// Forms the cluster, and waits until group 0 has a leader.
     ///
     /// # Errors
-    /// The node that prevents it, and why. Or that there is no leader yet. It is safe to repeat.
+    /// Fails if a node prevents the bootstrap, and names that node and the reason. Also fails if there is no leader by
+    /// the deadline. The call is safe to repeat.
     pub(super) fn form(
         &self,
         console: &Console,
@@ -166,8 +171,10 @@ impl Bootstrap {
         }
     }
 
+    /// Checks the list of node addresses, without contacting the nodes.
+    ///
     /// # Errors
-    /// A node is named twice, or by an address that stands for every machine.
+    /// Fails if an address is listed twice, or is a wildcard address such as `0.0.0.0`.
     pub(super) fn check_addresses(&self) -> Result<(), Failure> {
         self.nodes.iter().try_for_each(reject_wildcard_address)?;
         let mut names: Vec<&Endpoint> = self.nodes.iter().collect();
@@ -222,7 +229,7 @@ impl Bootstrap {
     }
 }
 
-/// Returns the candidates if all have answered, and no two of them are the same node.
+/// Returns the candidates, after checking that all have answered and that no two of them are the same node.
 fn require_distinct<'a>(
     console: &Console,
     answers: Vec<Result<Candidate<'a>, Failure>>,
@@ -246,21 +253,23 @@ fn require_distinct<'a>(
     Ok(candidates)
 }
 
-/// Runs the steps that change the nodes, which were blank or had this genesis a moment ago.
+/// Reserves the nodes and then forms them, which are the two steps that change nodes. The caller has just checked that
+/// each node is blank or already has this genesis.
 fn claim_and_form(
     console: &Console,
     mut candidates: Vec<Candidate<'_>>,
     genesis: &Genesis,
     deadline: Deadline,
 ) -> Result<(), Failure> {
-    // All attempts must claim nodes in the same order, which is by incarnation.
+    // To avoid a deadlock, all attempts must claim nodes in the same order, which is by incarnation.
     candidates.sort_by_key(|candidate| candidate.info.incarnation);
     let forming = claim(&candidates, genesis, deadline)?;
     form_all(console, &mut candidates, genesis, forming)
         .inspect_err(|_| release(&candidates, genesis))
 }
 
-/// The newest rules that all nodes support. If some nodes already belong to an unfinished attempt, its rules are kept.
+/// Chooses the rules (the cluster version) of the new cluster: the newest that this binary and all nodes support. If
+/// some nodes already belong to an unfinished attempt, returns the rules of that attempt instead.
 fn rules_for(candidates: &[Candidate<'_>], genesis: &Genesis) -> Rules {
     let all_know = candidates.iter().map(|candidate| candidate.newest).min();
     let all_know = all_know.unwrap_or(Rules::FIRST).min(Rules::NEWEST);
@@ -277,7 +286,8 @@ fn rules_for(candidates: &[Candidate<'_>], genesis: &Genesis) -> Rules {
     known.find(is_under_way).unwrap_or(all_know)
 }
 
-/// Checks that every node is blank or part of this attempt. Nodes of other clusters and attempts are not changed.
+/// Checks that every node is blank or already has this genesis, so that the bootstrap does not change nodes of other
+/// clusters or attempts.
 fn require_blank_or_same(candidates: &[Candidate<'_>], genesis: &Genesis) -> Result<(), Failure> {
     let ours = genesis.cluster_id();
     for candidate in candidates {
@@ -295,7 +305,7 @@ fn require_blank_or_same(candidates: &[Candidate<'_>], genesis: &Genesis) -> Res
     Ok(())
 }
 
-/// Sends the genesis to all nodes, and records which of them have it.
+/// Sends the genesis to the nodes one by one, and records in each candidate that its node has accepted it.
 fn form_all(
     console: &Console,
     candidates: &mut [Candidate<'_>],
@@ -318,7 +328,7 @@ fn form_all(
     Ok(())
 }
 
-/// Sends the genesis to a node. It is durable there when this returns.
+/// Sends the genesis to the node `candidates[at]`. On success, the genesis is durable on that node.
 fn form(
     candidates: &[Candidate<'_>],
     at: usize,

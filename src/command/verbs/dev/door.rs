@@ -1,4 +1,7 @@
-//! The etcd door and the gateway of `dev`. Each runs on a thread, because it has nothing that could outlive `dev`.
+//! Runs the etcd door (a proxy that serves etcd's API) and the JSON gateway for `margay dev`. This file calls both
+//! *doors*.
+//!
+//! Each door runs on a thread of the `dev` process, because it has no state that needs to outlive `dev`.
 
 use crate::local::door::{Admission, bind};
 use crate::terminal::Globals;
@@ -13,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
-/// What a door speaks.
+/// The API that a door serves.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Api {
     #[cfg(feature = "etcd")]
@@ -22,7 +25,8 @@ pub(super) enum Api {
 }
 
 impl Api {
-    /// Its option, its usual address, and who else may have that.
+    /// Returns the command-line option for this API, its default address, and a description of the program that most
+    /// likely holds the address if it is in use.
     pub(super) const fn facts(self) -> (&'static str, SocketAddr, &'static str) {
         match self {
             #[cfg(feature = "etcd")]
@@ -40,7 +44,7 @@ impl Api {
     }
 }
 
-/// A door that has its address, and serves once it is opened.
+/// A door that has bound its address, and starts serving when `open` is called.
 pub(super) struct DevDoor {
     api: Api,
     listener: TcpListener,
@@ -51,14 +55,16 @@ pub(super) struct DevDoor {
 }
 
 impl DevDoor {
-    /// Takes the address. `listen` is the user's consent to open ports.
+    /// Binds the door's address. `listen` is the value of `--listen`, with which the user agrees to open ports to the
+    /// network.
     pub(super) fn bind(
         (api, address): (Api, SocketAddr),
         listen: Option<IpAddr>,
         globals: &Globals,
     ) -> Result<Self, Failure> {
         let ((option, usual, likely_holder), mut admission) = (api.facts(), Admission::default());
-        // This door has no TLS and is the administrator, so it would be a way around --tls.
+        // The door has no TLS for its clients, and acts as the cluster's administrator. With `--tls`, it must therefore
+        // stay on loopback, or it would let clients bypass TLS.
         admission.insecure = listen.is_some() && !super::tls::is_wanted(globals)?;
         admission.check_listen_address(address).map_err(|_| {
             Failure::new(Code::DoorExposed)
@@ -85,7 +91,7 @@ impl DevDoor {
         self.api
     }
 
-    /// Begins to serve from these nodes, and returns the URL.
+    /// Connects to the nodes at `endpoints`, starts the serving thread, and returns the door's URL.
     pub(super) fn open(
         &mut self,
         endpoints: &[String],
@@ -112,7 +118,7 @@ impl DevDoor {
         Ok(format!("http://{}", self.address))
     }
 
-    /// Ends the door. Returns why it has ended before, if it has.
+    /// Stops the door and joins its thread. Returns the door's error if it has failed.
     pub(super) fn stop(self) -> Result<(), Failure> {
         self.should_stop.store(true, Ordering::Relaxed);
         let ended = self.thread.map_or(Ok(Ok(())), JoinHandle::join);

@@ -1,14 +1,15 @@
-//! The folder of a `dev` cluster. It has the data of all nodes, so that the same cluster can be started again.
+//! Manages the folder of a `margay dev` cluster. The folder holds the data of all nodes, so that the same cluster can
+//! be started again.
 //!
 //! ```text
-//!   <folder>/dev.json      the ports of the nodes; they never change, because the cluster stores the addresses
-//!   <folder>/lock          locked by the `dev` that uses the folder
+//!   <folder>/dev.json      the *plan*: the nodes' ports, which never change, because the cluster stores addresses
+//!   <folder>/lock          locked by the `dev` process that uses the folder
 //!   <folder>/n1/ n2/ ...   the data directories of the nodes
 //!   <folder>/n1.log ...    the output of the nodes
-//!   <folder>/certs/        the certificates of `--tls`
+//!   <folder>/certs/        the certificates for `--tls`
 //! ```
 //!
-//! A folder that is not empty and has no `dev.json` is not changed, because it belongs to something else.
+//! A folder that is not empty and has no `dev.json` belongs to something else, so `dev` refuses to change it.
 
 use super::super::format::{format, random_incarnation};
 use crate::local::data_directory::{failed, require_empty, require_formatted};
@@ -24,19 +25,19 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-/// The file that identifies a folder of `dev`.
+/// The file whose presence marks a folder as belonging to `dev`.
 const PLAN_FILE: &str = "dev.json";
-/// The version of the file's format.
+/// The version of the format of `dev.json`.
 const PLAN_SCHEMA: u32 = 1;
 /// Number of nodes when the user sets none.
 const NODES_DEFAULT: u16 = 3;
-/// First port when the user sets none. It is the port that all commands ask by default.
+/// The first node's port when the user sets none. Other subcommands connect to this port by default.
 const PORT_DEFAULT: u16 = 7400;
 
-/// The options of the user.
+/// The command-line options that determine the folder and its cluster.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FolderOptions<'a> {
-    /// The folder; a temporary one if it is missing.
+    /// The path of the folder, or `None` to create a temporary folder.
     pub(super) data: Option<&'a Path>,
     /// The number of nodes.
     pub(super) nodes: Option<u16>,
@@ -44,16 +45,16 @@ pub(super) struct FolderOptions<'a> {
     pub(super) port: Option<u16>,
     /// The address on which all ports listen instead of 127.0.0.1.
     pub(super) listen: Option<IpAddr>,
-    /// What happens to a temporary folder at the end.
+    /// Whether a temporary folder is deleted when `dev` exits.
     pub(super) temporary: TempFolderPolicy,
 }
 
-/// What happens to a temporary folder at the end.
+/// Whether a temporary folder is deleted when `dev` exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TempFolderPolicy {
-    /// It is deleted.
+    /// The folder is deleted.
     Removed,
-    /// It is kept.
+    /// The folder is kept.
     Kept,
 }
 
@@ -65,7 +66,7 @@ pub(super) struct DevFolder {
     state: FolderState,
     listen: Option<IpAddr>,
     _lock: DirectoryLock,
-    /// Deleted when this is dropped, unless the user wants to keep it.
+    /// The guard of a temporary folder. Dropping it deletes the folder, unless the user has asked to keep the folder.
     _temporary: Option<TempDir>,
     is_removed: bool,
 }
@@ -73,9 +74,9 @@ pub(super) struct DevFolder {
 /// Whether the folder already has a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FolderState {
-    /// No. Its plan is not written yet, and can still change.
+    /// The folder has no `dev.json` yet, so other ports can still be chosen.
     New,
-    /// Yes. Its plan does not change.
+    /// The folder has a `dev.json`, so its ports are fixed.
     Existing,
 }
 
@@ -92,7 +93,7 @@ pub(super) struct DevNodeSpec {
     /// The name: `n1`, `n2`, ...
     pub(super) name: String,
     pub(super) address: SocketAddr,
-    /// The address of its HTTP port. The folder does not store it, so it is chosen at each start.
+    /// The address of the node's HTTP port. The folder does not store this address, so it is chosen at each start.
     pub(super) http: Option<SocketAddr>,
     /// The address on which all ports listen instead of 127.0.0.1.
     pub(super) listen: Option<IpAddr>,
@@ -103,10 +104,12 @@ pub(super) struct DevNodeSpec {
 }
 
 impl DevFolder {
-    /// Opens the folder, or creates it. Call [`Self::write_plan`] when the ports are free.
+    /// Opens and locks the folder, and creates it if necessary. Call [`Self::write_plan`] after checking that the ports
+    /// are free.
     ///
     /// # Errors
-    /// When the folder belongs to something else, another `dev` uses it, or its cluster does not match the options.
+    /// Fails if the folder belongs to something else, if another `dev` process uses it, or if its cluster does not
+    /// match the options.
     pub(super) fn open(options: FolderOptions<'_>) -> Result<Self, Failure> {
         let temporary = match options.data {
             Some(_) => None,
@@ -135,17 +138,17 @@ impl DevFolder {
         })
     }
 
-    /// Path of the folder.
+    /// Returns the path of the folder.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether the folder is deleted at the end.
+    /// Returns whether the folder will be deleted when `dev` exits.
     pub(super) fn is_removed(&self) -> bool {
         self.is_removed
     }
 
-    /// The names, directories and addresses of the nodes.
+    /// Returns the names, directories and addresses of the nodes.
     pub(super) fn node_specs(&self) -> Vec<DevNodeSpec> {
         let ports = self.plan.ports.iter().zip(1..);
         let spec = |(port, number): (&u16, usize)| DevNodeSpec {
@@ -163,7 +166,7 @@ impl DevFolder {
     /// Checks that the ports of the nodes are free.
     ///
     /// # Errors
-    /// `ListenRefused` or `PermissionDenied`, with the first port that is not available.
+    /// Returns `ListenRefused` or `PermissionDenied` for the first port that is not available.
     pub(super) fn require_free_ports(&self) -> Result<(), Failure> {
         for spec in self.node_specs() {
             if let Err(error) = listen(listen_address(spec.address, self.listen)) {
@@ -173,10 +176,10 @@ impl DevFolder {
         Ok(())
     }
 
-    /// Writes the plan of a new folder.
+    /// Writes `dev.json` if the folder is new.
     ///
     /// # Errors
-    /// The error of the file system.
+    /// Fails if the file cannot be written.
     pub(super) fn write_plan(&self) -> Result<(), Failure> {
         match self.state {
             FolderState::New => self.plan.write(&self.path),
@@ -184,10 +187,10 @@ impl DevFolder {
         }
     }
 
-    /// Formats the data directories that do not exist yet.
+    /// Formats the data directories that are not formatted yet.
     ///
     /// # Errors
-    /// When a directory cannot be used, or one is missing although the cluster was already formed.
+    /// Fails if a directory cannot be used, or if a directory is missing although the cluster was already formed.
     pub(super) fn format_nodes(&self) -> Result<(), Failure> {
         let (mut missing, mut is_formed) = (Vec::new(), false);
         for spec in self.node_specs() {
@@ -260,12 +263,13 @@ impl Plan {
     }
 }
 
-/// Where a port listens that this host reaches at `address`.
+/// Returns the address to bind for a port that local clients reach at `address`. The IP address of `--listen`, if
+/// given, replaces that of `address`.
 pub(super) fn listen_address(address: SocketAddr, listen: Option<IpAddr>) -> SocketAddr {
     SocketAddr::new(listen.unwrap_or(address.ip()), address.port())
 }
 
-/// The plan of a folder; `None` when it has none.
+/// Reads the `dev.json` of a folder. Returns `None` if there is no such file.
 fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
     let file = path.join(PLAN_FILE);
     let text = match fs::read_to_string(&file) {

@@ -1,13 +1,14 @@
-//! Chooses the HTTP ports of the nodes of `dev`.
+//! Chooses the HTTP ports for the nodes of `margay dev`.
 
 use super::folder::{DevNodeSpec, listen_address};
 use margay_node::runtime::listen;
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// The distance between the usual ports of a node, 7400 and 7480.
+/// The difference between a node's default HTTP port (7480) and its default main port (7400).
 const DISTANCE: u16 = 80;
 
-/// Gives each node a port, beginning with `first`. If the user named none, ports that are in use are passed over.
+/// Assigns an HTTP port to each node, counting up from `first`. Without `first`, the count starts at the first node's
+/// main port plus `DISTANCE`, and skips ports that are in use.
 pub(super) fn assign(specs: &mut [DevNodeSpec], first: Option<u16>) {
     let own: Vec<u16> = specs.iter().map(|spec| spec.address.port()).collect();
     let usual = own.first().and_then(|port| port.checked_add(DISTANCE));

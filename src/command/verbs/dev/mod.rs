@@ -1,14 +1,17 @@
-//! `margay dev`: a whole cluster on this machine, in the foreground, until Ctrl-C.
+//! `margay dev`: runs a whole cluster on this host, in the foreground, until Ctrl-C.
 //!
 //! ```text
-//!   folder ──> ports free ──> nodes started ──> they answer ──> one cluster ──> keyspaces ───> healthy
-//!                                                                                                 │
-//!   nodes stopped, temporary folder deleted <── Ctrl-C, SIGTERM, the terminal is closed ── watch ─┘
+//!   open folder ──> check ports ──> start nodes ──> they answer ──> bootstrap ──> create keyspaces ──> healthy
+//!                                                                                                        │
+//!   stop nodes, delete a temporary folder <── Ctrl-C, SIGTERM or a closed terminal <── watch the nodes ──┘
 //! ```
 //!
-//! Each stage is safe to repeat, so starting with the same folder continues the same cluster. If a node ends before the
-//! cluster is healthy, `dev` stops. If one ends later, `dev` only reports it and the others keep running, because
-//! people use `dev` to see what a cluster does without one of its nodes.
+//! Each stage is safe to repeat, so starting with the same folder continues the same cluster. If a node exits before
+//! the cluster is healthy, `dev` stops. If a node exits later, `dev` only reports that and keeps the others running,
+//! because people use `dev` to see how a cluster behaves without one of its nodes.
+//!
+//! A *keyspace* is a named set of Raft groups that run the same state machine (*machine* for short). A *door* is a
+//! proxy in front of the cluster. Here that word covers both the etcd proxy and the JSON gateway.
 
 mod door;
 mod folder;
@@ -40,7 +43,7 @@ use tls::DevTls;
 
 /// Name of the cluster.
 const CLUSTER_NAME: &str = "dev";
-/// The keyspace of the machine `map`. Its keys are not spread, so they stay in order.
+/// The keyspace for the built-in machine `map`. Its keys are not spread over its groups, so they stay in order.
 const KEYS: Keyspace = Keyspace {
     groups: 4,
     ..Keyspace::new("kv", "map")
@@ -49,16 +52,16 @@ const KEYS: Keyspace = Keyspace {
 const LOCKS: Keyspace = Keyspace::new("locks", "lock");
 /// The keyspace for `margay queue`.
 const QUEUES: Keyspace = Keyspace::new("queues", "queue");
-/// The keyspace of the commands to try. Its machine knows `--ttl`.
+/// The keyspace used by the example commands that `dev` prints. Its machine supports `--ttl`.
 const DEMO: Keyspace = Keyspace::new("demo", "kv");
-/// The note of a binary that was built without optimisations.
+/// The note that is printed if the binary was built without optimisations.
 const UNOPTIMISED: &str = "this build is not optimised: fine for trying things out, not for benchmarks; \
                            `cargo build --release` makes the fast one";
-/// The longest attempt of a stage. Signals and ended nodes are noticed between attempts.
+/// The timeout of one attempt at a stage. Signals and exited nodes are noticed between attempts.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The longest time for all stages together, unless `--timeout` is longer.
+/// The timeout for all stages together, unless `--timeout` is longer.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval at which ended nodes are noticed.
+/// The interval at which `watch` checks for exited nodes.
 const WATCH_PAUSE: Duration = Duration::from_millis(200);
 /// The highest first port that leaves enough ports for all nodes.
 const PORT_MAX: i64 = u16::MAX as i64 - NODES_MAX as i64;
@@ -106,7 +109,7 @@ pub(crate) struct Dev {
     gateway: Option<Option<std::net::SocketAddr>>,
 }
 
-/// A keyspace that `dev` makes.
+/// A keyspace that `dev` creates.
 #[derive(Clone, Copy)]
 struct Keyspace {
     name: &'static str,
@@ -114,15 +117,15 @@ struct Keyspace {
     groups: u32,
 }
 
-/// Why the start does not continue.
+/// The reason why the startup was aborted.
 enum StartAbort {
-    /// The user wants to stop.
+    /// A signal has asked `dev` to stop.
     Interrupted,
     /// A stage failed.
     Failed(Failure),
 }
 
-/// The state of a start.
+/// The state that the stages of the startup share.
 struct Startup<'a> {
     console: &'a Console,
     signals: &'a Signals,
@@ -134,7 +137,8 @@ struct Startup<'a> {
 }
 
 impl Dev {
-    /// The options that the folder does not keep, each with a space before it.
+    /// Returns the given options that the folder does not store, for the printed command that restarts the cluster.
+    /// Each option is preceded by a space.
     fn unstored_options(&self) -> String {
         let listen = self
             .listen
@@ -269,7 +273,8 @@ impl Startup<'_> {
         for name in own_machines::machines(catalog) {
             own.extend(self.create(Keyspace::new(name, name))?);
         }
-        // It comes last, because scripts know the group numbers of the others. An author's machine keeps its name.
+        // The demo keyspace comes last, because scripts rely on the group numbers of the other keyspaces. It is left
+        // out if the binary has a custom machine with the name of that keyspace or of its machine.
         let demo = match catalog.is_own(DEMO.name) || catalog.is_own(DEMO.machine) {
             true => None,
             false => self.create(DEMO)?,
@@ -294,7 +299,7 @@ impl Startup<'_> {
         })
     }
 
-    /// Returns the URLs of the etcd door and of the gateway, if they were asked for.
+    /// Starts the requested doors. Returns the URL of the etcd door and the URL of the gateway, in that order.
     fn open_doors(&mut self, catalog: &Catalog) -> Result<[Option<String>; 2], StartAbort> {
         let [mut etcd, mut gateway] = [None, None];
         for door in std::mem::take(&mut self.doors) {
@@ -323,7 +328,8 @@ impl Startup<'_> {
         Ok(keyspace)
     }
 
-    /// Repeats a stage until it succeeds, unless a node ends or the user wants to stop.
+    /// Retries a stage after transient failures, until it succeeds or the startup times out. Aborts if a node exits or
+    /// a signal arrives.
     fn retry_stage<T>(
         &mut self,
         mut attempt: impl FnMut(&Self, Deadline) -> Result<T, Failure>,
@@ -362,26 +368,29 @@ impl Keyspace {
     }
 }
 
-/// Reads `--listen`. The nodes know each other at 127.0.0.1, so that a folder outlives the address of its container.
+/// Parses `--listen`, which must be a wildcard address. The nodes always reach each other at 127.0.0.1, so that a
+/// folder stays usable when the address of its container changes.
 fn wildcard(text: &str) -> Result<IpAddr, &'static str> {
     let ip = text.trim_matches(['[', ']']).parse().ok();
     ip.filter(IpAddr::is_unspecified)
         .ok_or("write 0.0.0.0, or :: for IPv6 too; --port chooses the ports")
 }
 
-/// Whether another attempt may succeed.
+/// Returns whether another attempt may succeed after this failure.
 fn is_transient(failure: &Failure) -> bool {
     matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown)
 }
 
-/// Creates a keyspace; `None` when the binary lacks its machine, or another keyspace has the name.
+/// Creates a keyspace if it does not exist, and returns its name. Returns `None` if the binary lacks the machine, or if
+/// a different keyspace has the name.
 fn create_keyspace(
     endpoints: &[String],
     wanted: Keyspace,
     attempt: Deadline,
 ) -> Result<Option<&'static str>, Failure> {
     let (name, machine, groups) = (wanted.name, wanted.machine, wanted.groups);
-    // The first version would lack commands that the printed lines use, so a slow node is asked again.
+    // Retry if a node is slow, instead of falling back to version 1 of the machine. That version lacks commands that
+    // the printed examples use.
     let version = try_version_of_all(endpoints, machine, attempt);
     let machine_version = match version.map_err(endpoint_failure) {
         Err(failure) if is_transient(&failure) => return Err(failure),
@@ -399,11 +408,11 @@ fn create_keyspace(
     let answer = keyspace_create(endpoints, &request, time).map_err(endpoint_failure)?;
     match answer {
         KeyspaceCreated::Created(_) | KeyspaceCreated::Existed(_) => Ok(Some(name)),
-        // The user may have created it anew, in another way.
+        // The user may have recreated the keyspace with other settings.
         KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine | KeyspaceRefusal::Exists) => {
             Ok(None)
         }
-        // An older folder, or a binary with its own machine `lock` or `queue`, may use the name otherwise.
+        // The name may have another use in an older folder, or in a binary with a custom machine `lock` or `queue`.
         KeyspaceCreated::Refused(_) if name != KEYS.name => Ok(None),
         KeyspaceCreated::Refused(_) => Err(refused::keyspace(name)
             .because(format!(
@@ -426,7 +435,8 @@ fn require_healthy(endpoints: &[String], attempt: Deadline) -> Result<(), Failur
     }
 }
 
-/// Waits for a signal, and reports the nodes that end in the meantime. Their failure determines the exit code.
+/// Waits until a signal arrives or no node is left, and reports each node that exits in the meantime. The failure of
+/// the last such node determines the exit code.
 fn watch(console: &Console, signals: &Signals, nodes: &mut DevNodes) -> Outcome {
     let mut exit = Exit::Done;
     while !signals.wait_timeout(WATCH_PAUSE).map_err(runtime_failure)? {

@@ -1,7 +1,8 @@
-//! Starts, watches and stops the processes of a cluster on one machine.
+//! Starts, watches and stops the node processes of `margay dev`.
 //!
-//! No node is left, however `dev` ends. Normally the nodes are asked to stop, and killed if they are late. If an error
-//! drops this, they are killed. If `dev` itself is killed, the kernel kills them.
+//! No node process is left behind, regardless of how `dev` ends. Normally the nodes get SIGTERM, and are killed if they
+//! do not stop in time. If `DevNodes` is dropped because of an error, it kills them. If `dev` itself is killed, the
+//! kernel kills them.
 
 use super::folder::{DevNodeSpec, listen_address};
 use crate::local::data_directory::failed;
@@ -19,12 +20,12 @@ use std::path::Path;
 use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
-/// How long a node may take to stop. It transfers its leaderships and writes its data.
+/// How long a node may take to stop. In that time, it transfers its leaderships and writes its data.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Number of last log lines that are shown when a node has ended.
+/// How many lines from the end of a node's log are shown when the node has exited.
 const LINES_SHOWN: usize = 8;
 
-/// Options of all nodes of `dev`, because they share the machine.
+/// The options that every node of `dev` gets, because the nodes share one host.
 const SHARED_HOST_OPTIONS: [&str; 4] = ["--cores", "anywhere:1", "--profile", "laptop"];
 
 /// A node and its process.
@@ -39,21 +40,21 @@ pub(super) struct DevNode {
 #[derive(Debug)]
 pub(super) struct DevNodes(Vec<DevNode>);
 
-/// A node that ended by itself.
+/// The report about a node that exited without being asked to stop.
 #[derive(Debug)]
 pub(super) struct NodeExit {
-    /// The node, how it ended, and its last log lines.
+    /// A failure that contains the node's name, its exit status and its last log lines.
     failure: Failure,
     spec: DevNodeSpec,
 }
 
 impl NodeExit {
-    /// The error when `dev` stops because of this node.
+    /// Returns the failure to report if `dev` stops because of this node.
     pub(super) fn failure(self) -> Failure {
         self.failure
     }
 
-    /// The error when the other nodes keep running.
+    /// Returns the failure to report if the other nodes keep running. It includes the command that restarts this node.
     pub(super) fn failure_among_others(self) -> Failure {
         let words = run_arguments(&self.spec);
         let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
@@ -65,10 +66,10 @@ impl NodeExit {
 }
 
 impl DevNodes {
-    /// Starts a process for each place.
+    /// Starts a node process for each element of `specs`.
     ///
     /// # Errors
-    /// When a log or a process cannot be created. The processes that were already started are killed.
+    /// Fails if a log file or a process cannot be created. The processes that were already started are then killed.
     pub(super) fn start(specs: Vec<DevNodeSpec>, globals: &Globals) -> Result<Self, Failure> {
         let mut nodes = Self(Vec::new());
         for spec in specs {
@@ -81,17 +82,17 @@ impl DevNodes {
         Ok(nodes)
     }
 
-    /// The nodes, in order.
+    /// Returns the nodes, in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &DevNode> {
         self.0.iter()
     }
 
-    /// Whether any node is running.
+    /// Returns whether any node process has not been reaped yet.
     pub(super) fn any_runs(&self) -> bool {
         self.0.iter().any(|node| node.child.is_some())
     }
 
-    /// The nodes that ended by themselves since the last call.
+    /// Reaps and returns the nodes that have exited since the last call.
     pub(super) fn take_ended(&mut self) -> Vec<NodeExit> {
         let ended = |node: &mut DevNode| {
             let status = node.take_ended()?;
@@ -103,13 +104,13 @@ impl DevNodes {
         self.0.iter_mut().filter_map(ended).collect()
     }
 
-    /// Asks all nodes to stop, and waits for them. After a second signal, or when the time is over, the remaining ones
-    /// are killed.
+    /// Sends SIGTERM to all nodes, and waits for them to exit. Kills the remaining nodes if `dev` receives another
+    /// signal, or after `STOP_TIMEOUT`.
     ///
     /// # Errors
-    /// The first node that failed.
+    /// Returns the failure of the first node that exited with an error or had to be killed.
     pub(super) fn stop(&mut self, signals: &Signals) -> Result<(), Failure> {
-        // All nodes get the signal before the first one is waited for.
+        // Signal all nodes before waiting for any, so that they stop in parallel.
         for node in &self.0 {
             node.send_signal(Signal::TERM);
         }
@@ -162,12 +163,12 @@ impl Drop for DevNodes {
 }
 
 impl DevNode {
-    /// The id of the process, while it is running.
+    /// Returns the process id, or `None` once the process has been reaped.
     pub(super) fn process(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// The exit status of the process. It is returned only once.
+    /// Reaps the process if it has exited, and returns its exit status. Later calls return `None`.
     fn take_ended(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().ok()??;
         self.child = None;
@@ -191,8 +192,8 @@ impl DevNode {
     }
 }
 
-/// Whether a node ended as expected after it was asked to stop. If it was not ready for signals yet, the signal itself
-/// ends it.
+/// Returns whether a node exited as expected after SIGTERM. A node that has not set up its signal handling yet is
+/// terminated by the signal itself, which also counts as expected.
 fn is_clean_exit(status: ExitStatus) -> bool {
     status.success() || status.signal() == Some(Signal::TERM.as_raw())
 }
@@ -239,7 +240,7 @@ fn spawn(spec: &DevNodeSpec, globals: &Globals) -> Result<Child, Failure> {
     })
 }
 
-/// When a node is started again, its log continues in the same file.
+/// Opens a node's log for appending, so that a restarted node continues the same file.
 fn open_log(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).open(path)
 }

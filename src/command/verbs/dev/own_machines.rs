@@ -1,16 +1,21 @@
-//! The keyspaces that `dev` makes for the machines of the binary's author, and the calls that it suggests.
+//! Chooses the keyspaces that `margay dev` creates for custom state machines, and builds example commands for them.
+//!
+//! A custom (*own*) machine is one that the author of the binary has registered, as opposed to a built-in machine. A
+//! machine is *described* if it has a JSON schema, so that it can be called from the shell.
 
 use crate::terminal::shell_word;
 use margay_json::{Catalog, Kind};
 
-/// The described ones of these machines. Their keyspaces get their names. Scripts that were written for the others
-/// create keyspaces with those names themselves, and would be refused.
+/// Returns the names of the custom machines that are described. `dev` creates a keyspace of the same name for each.
+///
+/// Machines without a description get no keyspace. Scripts for those machines create keyspaces with these names
+/// themselves, which would be refused if the keyspaces already existed.
 pub(super) fn machines(catalog: &Catalog) -> Vec<&'static str> {
     let is_described = |name: &&str| catalog.is_own(name) && catalog.get(name).is_some();
     catalog.names().filter(is_described).collect()
 }
 
-/// Lines that create keyspaces for the others.
+/// Returns example command lines that create keyspaces for the custom machines without a description.
 pub(super) fn creations(catalog: &Catalog) -> impl Iterator<Item = String> {
     let others = catalog
         .names()
@@ -18,7 +23,8 @@ pub(super) fn creations(catalog: &Catalog) -> impl Iterator<Item = String> {
     others.map(|name| format!("  margay keyspace create {name} --machine {name}"))
 }
 
-/// Lines with the first command and the first query of a machine, if it is described.
+/// Returns example command lines that call the first command and the first query of a machine, and that show the
+/// machine. Returns no lines if the machine is not described.
 pub(super) fn calls(catalog: &Catalog, name: &str) -> Vec<String> {
     let Some(description) = catalog.get(name) else {
         return Vec::new();

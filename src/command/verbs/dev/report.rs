@@ -1,4 +1,4 @@
-//! What `dev` prints once its cluster runs: the nodes, and the commands to try.
+//! Builds the output that `margay dev` prints once its cluster is running: the nodes, and example commands to try.
 
 use super::folder::DevFolder;
 use super::nodes::DevNode;
@@ -10,7 +10,7 @@ use margay_json::Catalog;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
-/// The running cluster, for programs.
+/// The JSON output, which describes the running cluster.
 #[derive(Serialize)]
 pub(super) struct Report {
     pub(super) cluster: String,
@@ -19,17 +19,17 @@ pub(super) struct Report {
     pub(super) keyspace: Option<&'static str>,
     pub(super) locks: Option<&'static str>,
     pub(super) queues: Option<&'static str>,
-    /// The keyspaces of the author's machines, each named like its machine.
+    /// The keyspaces for the binary's custom state machines. Each has the name of its machine.
     pub(super) own: Vec<&'static str>,
-    /// The URL of the door.
+    /// The URL of the etcd proxy, if it was requested.
     pub(super) etcd: Option<String>,
-    /// The files of the administrator, with TLS.
+    /// The paths of the administrator's certificate files, if TLS is enabled.
     pub(super) tls: Option<DevTls>,
     pub(super) endpoints: Vec<String>,
     pub(super) nodes: Vec<ReportNode>,
     pub(super) elapsed_ms: u128,
     pub(super) demo: Option<&'static str>,
-    /// The URL of the gateway.
+    /// The URL of the JSON gateway, if it was requested.
     pub(super) gateway: Option<String>,
 }
 
@@ -58,7 +58,7 @@ impl ReportNode {
     }
 }
 
-/// The nodes and their addresses, and the commands to try next.
+/// Formats the report as text: the nodes and their addresses, followed by the commands to try next.
 pub(super) fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> String {
     let rows = report.nodes.iter().map(|node| {
         vec![
@@ -130,7 +130,8 @@ pub(super) fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> St
     program::short_commands(&lines.join("\n"))
 }
 
-/// The line that lets a shell in any folder find a program that was started by its path, as `cargo run` does.
+/// Returns an `export PATH=..` line if this program was started by its path, as `cargo run` does. The line lets a shell
+/// find the program from any folder.
 fn path_line() -> Option<String> {
     let started_as = PathBuf::from(std::env::args_os().next()?);
     let folder = started_as.parent().filter(|it| *it != Path::new(""))?;

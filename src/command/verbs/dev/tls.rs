@@ -1,4 +1,5 @@
-//! The certificates of `dev --tls`. Those that its folder has are kept, so clients go on working after a new start.
+//! Provides the certificates for `margay dev --tls`. Certificates that already exist in the cluster's folder are
+//! reused, so clients keep working after a restart.
 
 use super::folder::DevNodeSpec;
 use crate::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
@@ -9,13 +10,13 @@ use margay_engine::codes::{Code, Failure};
 use serde::Serialize;
 use std::path::{Path, absolute};
 
-/// The principal of `dev` itself, and of its user.
+/// The principal (the name in a certificate) as which both the `dev` process and its user act.
 const ADMINISTRATOR: &str = "admin";
 
-/// How long all its certificates are valid.
+/// How many days the generated certificates are valid.
 const DAYS: u16 = 3_650;
 
-/// The files of the administrator, for programs.
+/// The paths of the administrator's certificate files, as they appear in the JSON output.
 #[derive(Serialize)]
 pub(super) struct DevTls {
     ca: String,
@@ -25,10 +26,11 @@ pub(super) struct DevTls {
     folder: String,
 }
 
-/// Whether the user wants TLS.
+/// Returns whether the command line asks for TLS.
 ///
 /// # Errors
-/// If files are named, which `dev` would not use.
+/// Fails if the command line names certificate files or the mode `prefer`, because `dev` creates its own certificates
+/// and requires them.
 pub(super) fn is_wanted(globals: &Globals) -> Result<bool, Failure> {
     let mut typed = globals.tls.explicit();
     let mode = typed.mode.take();
@@ -40,7 +42,8 @@ pub(super) fn is_wanted(globals: &Globals) -> Result<bool, Failure> {
 }
 
 impl DevTls {
-    /// Makes what is missing, gives the nodes their settings, and lets this process be the administrator.
+    /// Creates the missing certificates, and adds the TLS settings to `specs`. Also makes the administrator's
+    /// certificate the default for this process's connections.
     pub(super) fn provide(
         path: &Path,
         cluster: &str,
@@ -66,7 +69,7 @@ impl DevTls {
                 format!("security.ca={ca}"),
                 format!("security.cert={cert}"),
                 format!("security.key={key}"),
-                // A browser knows no such authority.
+                // The HTTP port has no TLS, because a browser would not trust the generated authority.
                 "http.tls=off".to_owned(),
             ];
         }
@@ -82,7 +85,7 @@ impl DevTls {
         })
     }
 
-    /// What a user types to be the administrator, and to let in somebody else.
+    /// Returns the shell commands with which the user acts as the administrator, and grants access to another user.
     pub(super) fn lines(&self) -> Vec<String> {
         let files = Choice::VARIABLES[1..]
             .iter()

@@ -1,10 +1,11 @@
-//! `margay etcd`: serves the API of etcd in the foreground, until it is asked to stop.
+//! `margay etcd`: runs a *door*, a proxy that serves etcd's API from a keyspace of the cluster. It runs in the
+//! foreground until it is asked to stop.
 //!
 //! ```text
-//!   address ──> cluster ──> keyspace ──> clients of the door ──> ready ──> serve
+//!   bind addresses ──> reach the cluster ──> find or create the keyspace ──> connect ──> report ready ──> serve
 //! ```
 //!
-//! The address comes first, so that a door that cannot listen creates nothing.
+//! The addresses are bound first, so that a door that cannot listen creates no keyspace.
 
 pub(super) mod options;
 mod quota;
@@ -28,7 +29,8 @@ use options::DoorOptions;
 use std::io;
 use std::sync::Arc;
 
-/// Half of the budget is for large requests, and one of JSON is there four times.
+/// The largest write is the door's memory budget divided by this number. Large requests may use half of the budget, and
+/// a JSON request takes four times its size in memory.
 const WRITE_SHARE: usize = 8;
 
 /// Serve the API of etcd from a keyspace, until told to stop
@@ -83,7 +85,7 @@ impl Etcd {
         for_metrics
             .into_iter()
             .for_each(|(it, _)| door.listen_for_metrics(it));
-        // As for etcd, 0 asks for nothing.
+        // As in etcd, the value 0 means that the option is not set.
         if let Some(bytes) = self.options.quota_backend_bytes.filter(|it| *it > 0) {
             quota::apply(console, &globals, catalog, (&door, keyspace), bytes)?;
         }
@@ -97,9 +99,10 @@ impl Etcd {
     }
 }
 
-/// Whoever keeps the environment of etcd may believe that the door has its certificates.
+/// Warns that `ETCD_*` environment variables are ignored. An operator who has kept etcd's environment might otherwise
+/// believe that the door uses the certificates that are named there.
 fn warn_of_variables() {
-    // Kubernetes sets the others for a service that is called etcd.
+    // `ETCD_PORT*` and `ETCD_SERVICE_*` are not settings: Kubernetes sets them for a service that is called etcd.
     let is_setting = |it: &String| {
         it.strip_prefix("ETCD_")
             .is_some_and(|it| !it.starts_with("PORT") && !it.starts_with("SERVICE_"))
@@ -112,10 +115,10 @@ fn warn_of_variables() {
     }
 }
 
-/// Connects a door to its keyspace, which is created if it is missing.
+/// Connects a door to its keyspace. Creates the keyspace if it is missing, unless `--no-create` is given.
 ///
 /// # Errors
-/// The cluster does not answer, or has no such keyspace as a door needs.
+/// Fails if the cluster does not answer, or has no suitable keyspace of that name.
 pub(super) fn open(
     options: &DoorOptions,
     tls: Option<&Arc<Store>>,
@@ -169,9 +172,9 @@ pub(super) fn open(
             .unwrap_or(settings.progress_interval);
         settings.timeout = globals.timeout.unwrap_or(settings.timeout);
         match Door::connect(settings) {
-            // The node of the door may learn of a new keyspace later than the one that has created it.
+            // The node that the door asks may learn of a new keyspace later than the node that created it.
             Err(ClientError::NoKeyspace(name)) if name == keyspace && deadline.pause(PAUSE) => {}
-            // A server may have a machine of its own that is called like the ready one.
+            // A custom server may have its own state machine under the name of the built-in `kv`.
             Err(error @ ClientError::NoKeyspace(_)) => {
                 return Err(Failure::new(Code::DoorWithoutStore)
                     .with("keyspace", keyspace)
@@ -183,7 +186,7 @@ pub(super) fn open(
     }
 }
 
-/// Why a door has ended by itself.
+/// Converts the I/O error that ended a door's serving loop into a failure.
 pub(super) fn serve_failure(error: io::Error) -> Failure {
     Failure::new(Code::KernelRefused)
         .with("call", "serve the clients of etcd")

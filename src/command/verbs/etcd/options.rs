@@ -1,4 +1,5 @@
-//! The options of a door, which `etcd`, `dev --etcd` and `generate systemd --etcd` share.
+//! Defines the command-line options of a door (a proxy that serves etcd's API). The subcommands `etcd`, `dev --etcd`
+//! and `generate systemd --etcd` share them.
 
 use crate::local::door::{self, Admission, address};
 use crate::terminal::argument_value;
@@ -8,13 +9,14 @@ use margay_engine::codes::{Code, Failure};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::time::Duration;
 
-/// Where the clients of etcd look unless they are told otherwise.
+/// The address to which etcd's clients connect by default.
 pub(crate) const LISTEN_DEFAULT: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2379);
 const KEYSPACE_DEFAULT: &str = "etcd";
 const TLS12: &str = "TLS1.2";
 const BY_REVISION: &str = "revision";
-/// Twice that fits into an upload of the machine.
+/// The upper limit of `--max-request-bytes`. The door uploads a large write to the state machine `kv` in pieces, and
+/// that machine's limit for uploads is more than twice this size.
 const REQUEST_BYTES_MAX: u32 = 120 << 20;
 
 /// Where a door listens, and what it serves.
@@ -105,7 +107,8 @@ impl DoorOptions {
         self.keyspace.as_deref().unwrap_or(KEYSPACE_DEFAULT)
     }
 
-    /// Its own address for clients, if the user has named one.
+    /// Returns the door's own address for clients, which is the first URL of `--advertise` without its scheme. Returns
+    /// `None` without that option.
     pub(crate) fn advertised(&self) -> Option<String> {
         let (_, host) = self.advertise.first()?.split_once("://")?;
         Some(host.to_owned())
@@ -115,10 +118,11 @@ impl DoorOptions {
         self.tls_min_version.as_deref() == Some(TLS12)
     }
 
-    /// How much history the door leaves, if it compacts. As for etcd, 0 asks for nothing.
+    /// Returns how much history automatic compaction retains, or `None` if it is disabled. As in etcd, the value 0
+    /// disables it.
     ///
     /// # Errors
-    /// The value does not fit the mode.
+    /// Fails if the value is not valid for `--auto-compaction-mode`.
     pub(crate) fn retention(&self) -> Result<Option<Retention>, Failure> {
         let text = self.auto_compaction_retention.as_deref().unwrap_or("0");
         let retention = match (text.parse::<u32>(), self.auto_compaction_mode.as_deref()) {
@@ -135,10 +139,12 @@ impl DoorOptions {
         })
     }
 
-    /// Listens for clients at each address, of which there is at least one, and for metrics.
+    /// Binds the addresses, and returns the listeners for clients and the listeners for metrics, in that order. There
+    /// is at least one listener for clients.
     ///
     /// # Errors
-    /// Other machines could reach it, and the user has not agreed to that. Or the kernel refuses it.
+    /// Fails if other hosts could reach a client address, and the user has given neither `--trusted-ca-file` nor
+    /// `--insecure`. Also fails if the kernel refuses an address.
     pub(super) fn bind(&self) -> Result<[Vec<(TcpListener, SocketAddr)>; 2], Failure> {
         let option = self.node.map_or("--listen", |_| "etcd.listen");
         let default = self.listen.is_empty().then_some(LISTEN_DEFAULT);
@@ -160,7 +166,7 @@ impl DoorOptions {
         ])
     }
 
-    /// The options that the user has given and a gateway lacks, as arguments.
+    /// Converts the given options back into command-line arguments. Leaves out the options that a JSON gateway has too.
     pub(crate) fn words(&self) -> Vec<String> {
         let interval = self.progress_interval.map(humantime::format_duration);
         let advertise = Some(self.advertise.join(",")).filter(|it| !it.is_empty());
@@ -216,7 +222,8 @@ fn request_bytes(text: &str) -> Result<u32, String> {
         .ok_or_else(|| "it must be from 1 to 120MiB".to_owned())
 }
 
-/// Reads the URL of a door. Its scheme is not checked, because a proxy may stand before the door.
+/// Parses the URL of a door. Both `http` and `https` are accepted regardless of the door's TLS options, because another
+/// proxy may be in front of the door.
 fn url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
     let host = url.strip_prefix("http://").or(url.strip_prefix("https://"));

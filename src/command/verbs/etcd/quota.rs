@@ -1,8 +1,10 @@
-//! Applies `--quota-backend-bytes` to the limit of the store when a door starts.
+//! Applies `--quota-backend-bytes` to the size limit of the *store* when an etcd proxy (*door*) starts. The store is
+//! the keyspace that the door serves.
 //!
-//! The flag stays in a file for years, while an operator raises the limit with `keyspace alter` when the store fills
-//! up. If each start of a door set the limit back, a crash could make the store full again. So the flag only raises the
-//! limit. The one exception is an empty store that still has the default limit, which nobody has chosen yet.
+//! The flag may stay in a configuration file for years, while an operator raises the limit with `keyspace alter` as the
+//! store fills up. If each start of a door reset the limit, a restart after a crash could make the store full again. So
+//! the flag only raises the limit. The one exception is an empty store that still has the default limit, because no
+//! operator has chosen that limit.
 
 use crate::terminal::{Console, Globals};
 use crate::verbs::keyspace::alter_options;
@@ -11,10 +13,10 @@ use margay_engine::codes::Failure;
 use margay_json::Catalog;
 use margay_resources::kv::Limits;
 
-/// Sets the limit of the door's keyspace to `quota_bytes`, if the rule of this module allows it.
+/// Sets the limit of the door's keyspace to `quota_bytes`, unless that would lower the limit of a store in use.
 ///
 /// # Errors
-/// The cluster refuses the change.
+/// Fails if the cluster refuses the change.
 pub(super) fn apply(
     console: &Console,
     globals: &Globals,

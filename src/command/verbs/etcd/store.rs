@@ -1,4 +1,7 @@
-//! Finds the keyspace of a door, and creates it if it is missing.
+//! Finds the *store* of a door, and creates it if it is missing.
+//!
+//! A door is a proxy that serves etcd's API, and its store is the keyspace that holds the data. A door either runs
+//! standalone (`provide`), or as a child process of a node (`provide_for_node`).
 
 use crate::cluster::service_state::{service_answers, service_states};
 use crate::cluster::services::door_disagreement;
@@ -11,21 +14,23 @@ use margay_wire::admin::{
     Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map, MapNode,
 };
 
-/// The machine that has etcd's model of data.
+/// The built-in state machine that implements etcd's data model.
 pub(super) const MACHINE: &str = "kv";
+/// The number of replicas of a store that a node creates in a cluster of at least this many nodes.
 const REPLICAS_MAX: u16 = 5;
 
-/// Makes sure that the keyspace is there. Returns whether this call has created it.
+/// Ensures that the keyspace of a standalone door exists. Returns whether this call has created it.
 ///
 /// # Errors
-/// The cluster does not answer, cannot create it, or has a keyspace of this name that a door cannot serve.
+/// Fails if the cluster does not answer, if the keyspace is missing and may not or cannot be created, or if a door
+/// cannot serve the existing keyspace.
 pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result<bool, Failure> {
     let map = read_map(globals)?;
     if let Some(check) = find(&map.keyspaces, name) {
         return check.map(|()| false);
     }
     if !may_create {
-        // The map of a node that has just started may be old.
+        // The cluster map of a node that has just started may be outdated, so ask for the list of keyspaces too.
         let list =
             keyspace_list(&globals.addresses(), globals.timeout()).map_err(endpoint_failure)?;
         if let Some(check) = find(&list.keyspaces, name) {
@@ -41,12 +46,15 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
     create(globals, &map, name, 0)
 }
 
-/// The same for the door of a node, which starts only when the keyspace serves. It is created only in a cluster that
-/// has never deleted one, so that it cannot take the place of a store that is to be restored. Returns whether the door
-/// may start now. After creating the keyspace it returns false, and the caller asks again with a new map.
+/// Ensures that the keyspace exists for a door that a node runs, and returns whether that door may start now. Such a
+/// door starts only when the keyspace can serve clients.
+///
+/// The keyspace is created only in a cluster that has never deleted a keyspace, so that an empty store cannot take the
+/// place of a store that is about to be restored. After creating the keyspace, this function returns `false`, and the
+/// caller asks again with a new cluster map.
 ///
 /// # Errors
-/// What the door waits for.
+/// Returns the reason why the door cannot start yet.
 pub(in crate::verbs) fn provide_for_node(
     globals: &Globals,
     map: &Map,
@@ -69,12 +77,12 @@ pub(in crate::verbs) fn provide_for_node(
             .open_for(name, keyspace.groups[0], ask_nodes)
             .map(|()| true);
     }
-    // The map of a node that has just started may be old.
+    // The cluster map of a node that has just started may be outdated, so ask for the list of keyspaces too.
     let list = keyspace_list(&globals.addresses(), globals.timeout()).map_err(endpoint_failure)?;
     if find(&list.keyspaces, name).is_some() {
         return Err(missing("this node does not know of it yet"));
     }
-    // Who runs five members of etcd wants to survive the loss of two.
+    // An operator who runs five etcd members expects to survive the loss of two. 0 selects the default count.
     let replicas = if map.nodes.len() >= usize::from(REPLICAS_MAX) {
         REPLICAS_MAX
     } else {
@@ -92,7 +100,8 @@ pub(in crate::verbs) fn provide_for_node(
             String::new()
         };
         let reason = format!("missing, and not created because {why}");
-        // A new file may have lost its `--keyspace`. Creating a second store would then be the wrong advice.
+        // A regenerated configuration file may have lost its `--keyspace`. In that case, advising a second store would
+        // be wrong.
         let other_name =
             "if the store has another name, give all nodes the same --keyspace in `etcd.options`";
         return Err(missing(&reason).remedy(other_name).remedy(format!(
@@ -106,10 +115,11 @@ pub(in crate::verbs) fn provide_for_node(
     Ok(false)
 }
 
-/// Asks all nodes whether an empty store may be created, because any of them may run beside an etcd.
+/// Checks with all nodes that an empty store may be created. All must be asked, because any node may share its host
+/// with an etcd whose data is still to be imported.
 ///
 /// # Errors
-/// Why it may not.
+/// Returns the reason why no store may be created.
 fn require_consent(map: &Map, deadline: Deadline, takeover: &Takeover) -> Result<(), String> {
     let states = service_states(map, deadline);
     if states.iter().any(|(_, it)| it.services.awaits_import) {
@@ -129,7 +139,7 @@ fn require_consent(map: &Map, deadline: Deadline, takeover: &Takeover) -> Result
         .iter()
         .filter(|(_, it)| it.services.has_all_keyspaces)
         .count();
-    // A minority may have been away during a deletion.
+    // Require a majority, because a minority of the nodes may have missed a deletion while they were down.
     match without_deletions > map.nodes.len() / 2 {
         true => Ok(()),
         false => Err("a keyspace may have been deleted".to_owned()),
@@ -140,7 +150,7 @@ fn find(all: &[Keyspace], name: &str) -> Option<Result<(), Failure>> {
     all.iter().find(|it| it.name == name).map(require_servable)
 }
 
-/// Returns whether this call has created it. 0 `replicas` are the default.
+/// Creates the keyspace, and returns `false` if it already existed. A `replicas` value of 0 selects the default.
 fn create(globals: &Globals, map: &Map, name: &str, replicas: u16) -> Result<bool, Failure> {
     let (endpoints, timeout) = (globals.addresses(), globals.timeout());
     let offers = MachineOffers::ask(map, &endpoints, timeout);
@@ -160,7 +170,7 @@ fn create(globals: &Globals, map: &Map, name: &str, replicas: u16) -> Result<boo
     if matches!(refusal, KeyspaceRefusal::UnknownMachine) {
         return Err(not_offered(name, offers.names().contains(MACHINE)));
     }
-    // Somebody else may have been faster, with other settings.
+    // Another process may have created the keyspace first, with other settings.
     let list = keyspace_list(&endpoints, timeout).map_err(endpoint_failure)?;
     let check = find(&list.keyspaces, name).ok_or_else(|| {
         refused::keyspace(name)

@@ -1,4 +1,5 @@
-//! `margay group acknowledge`: ends the reasons in `health` that say what a replica may have lost.
+//! `margay group acknowledge`: clears the warnings of `margay health` about data that a replica of a group may have
+//! lost.
 
 use crate::cluster::{ClusterSnapshot, endpoint_failure, node_names, require_known_group};
 use crate::terminal::{Console, Globals, Outcome};
@@ -9,7 +10,7 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{GroupAcknowledge, HealthReason};
 use serde::Serialize;
 
-/// The reasons that last until they are acknowledged.
+/// The codes of the health warnings that remain until an operator acknowledges them.
 const LASTING: [Code; 3] = [
     Code::StateReplaced,
     Code::CommandsMayBeLost,
@@ -24,13 +25,13 @@ pub(super) struct Acknowledge {
     group: u32,
 }
 
-/// The result, for programs.
+/// The JSON output.
 #[derive(Serialize)]
 struct Report {
     group: u32,
-    /// The nodes that had such a reason.
+    /// The nodes that had a warning to acknowledge.
     nodes: Vec<u16>,
-    /// The members that do not answer, and may still have one.
+    /// The member nodes that do not answer, and so may still have such a warning.
     unreached: Vec<u16>,
 }
 

@@ -1,8 +1,9 @@
-//! Compares the effect chains of a group's replicas, to check that all machines compute the same.
+//! Compares the effect chains of a group's replicas, to check that their state machines compute the same results.
 //!
-//! Replicas apply entries at different speeds. Two of them are compared at an index that both report: the applied
-//! index, or an earlier sample. While they apply entries, there may be no common index for a moment, so they are asked
-//! again.
+//! An *effect chain* is a running hash of a state machine's outputs, events and timer changes. Chains can be compared
+//! only at the same log index, but replicas apply entries at different speeds. So each replica reports its hash at its
+//! applied index, and at some earlier indexes (*samples*). While the replicas are applying entries, their reports may
+//! have no index in common. In that case they are asked again.
 
 use crate::cluster::ClusterSnapshot;
 use margay_client::operator::{Deadline, PAUSE, ask};
@@ -10,22 +11,22 @@ use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{Chain, ChainLink, ChainRequest, GroupStatus};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many times the replicas are asked before they count as not compared.
+/// How many times the replicas are asked before the verdict `NotCompared` is accepted.
 const ROUNDS_MAX: usize = 8;
 
-/// The chain of each node that answers.
+/// The effect chain that each answering node has reported for its replica.
 #[derive(Debug, Default)]
 pub(super) struct Chains(BTreeMap<NodeId, Chain>);
 
 /// The result of the comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// All chains are the same at this index, the highest one that all of them contain.
+    /// All chains have the same hash at `index`.
     Agree {
         /// The highest index that all chains contain.
         index: Index,
     },
-    /// Two chains differ at this index, the lowest one at which a difference was found.
+    /// At least two chains have different hashes at `index`.
     Differ {
         /// The lowest index at which a difference was found.
         index: Index,
@@ -35,7 +36,7 @@ pub(super) enum Verdict {
 }
 
 impl Chains {
-    /// Asks the nodes that answer and have a replica of the group.
+    /// Fetches the chains from the nodes that are up and have a replica of the group.
     pub(super) fn of(snapshot: &ClusterSnapshot, group: GroupId, deadline: Deadline) -> Self {
         let has_replica =
             |groups: &[GroupStatus]| groups.iter().any(|replica| replica.group == group);
@@ -65,7 +66,7 @@ impl Chains {
         Self(nodes.iter().enumerate().filter_map(chain).collect())
     }
 
-    /// The chain of a node's replica at its applied index.
+    /// Returns the applied index of the replica on `node`, with the chain's hash at that index.
     pub(super) fn applied(&self, node: NodeId) -> Option<ChainLink> {
         self.0.get(&node).map(|chain| chain.applied)
     }
@@ -88,7 +89,7 @@ impl Chains {
         agreed.map_or(Verdict::NotCompared, |index| Verdict::Agree { index })
     }
 
-    /// All indexes that any of the chains contains, ascending.
+    /// Returns all indexes that any of the chains contains, in ascending order.
     fn indexes(&self) -> BTreeSet<Index> {
         let links = self
             .0

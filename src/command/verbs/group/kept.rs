@@ -1,4 +1,8 @@
-//! The entries that the machine of a group keeps. A command type whose oldest entry never changes may be a leak.
+//! Fetches and formats statistics about the kept entries of a group.
+//!
+//! A *kept* (or *live*) entry is a log entry that the group's state machine retains as part of its state. The
+//! statistics are per command type. If the oldest entry of a command type never changes, the state machine may be
+//! leaking entries.
 
 use crate::cluster::{ClusterSnapshot, in_parallel};
 use crate::terminal::{rough_size, table};
@@ -8,14 +12,14 @@ use margay_wire::admin::{KeptReport, KeptRequest};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// What the replica of each node keeps. Nodes of older versions do not tell.
+/// Each node's report about the kept entries of its replica. Nodes of older versions send no report.
 #[derive(Debug, Default)]
 pub(super) struct KeptReports(pub(super) BTreeMap<NodeId, KeptReport>);
 
-/// The live entries of a group, for programs.
+/// The live entries of a group, as they appear in the JSON output.
 #[derive(Debug, Serialize)]
 pub(super) struct LiveEntries {
-    /// The node whose replica has counted them, and the last entry that it had applied.
+    /// The node whose replica has counted the entries. `index` is the applied index of that replica.
     node: u16,
     index: u64,
     entries: u64,
@@ -30,12 +34,12 @@ struct Command {
     entries: u64,
     bytes: u64,
     oldest_index: u64,
-    /// The version of the machine that applied the oldest one.
+    /// The version of the state machine that applied the oldest entry.
     oldest_version: u32,
 }
 
 impl KeptReports {
-    /// Asks the nodes that answer and have a replica of the group.
+    /// Fetches the reports from the nodes that are up and have a replica of the group.
     pub(super) fn of(snapshot: &ClusterSnapshot, group: GroupId, deadline: Deadline) -> Self {
         let nodes = snapshot
             .up()
@@ -50,7 +54,8 @@ impl KeptReports {
         Self(reports.into_iter().flatten().collect())
     }
 
-    /// According to the member that has come furthest. `None` if the machine cannot keep entries.
+    /// Returns the live entries as reported by the member with the highest applied index, preferring members whose
+    /// state machine has not stopped. Returns `None` if the machine cannot keep entries, or if no member has reported.
     pub(super) fn live(&self, members: impl Iterator<Item = NodeId>) -> Option<LiveEntries> {
         let reports = members.filter_map(|node| Some((node, self.0.get(&node)?)));
         let reports = reports.filter(|(_, it)| it.live.is_some());

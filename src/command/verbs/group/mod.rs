@@ -1,4 +1,5 @@
-//! `margay group`: lists the groups of a cluster, or shows one with its members.
+//! `margay group`: dispatches the subcommands that inspect, move and repair Raft groups, and implements
+//! `margay group list`.
 
 mod acknowledge;
 mod effect_chains;
@@ -46,7 +47,7 @@ struct List {
     keyspace: Option<String>,
 }
 
-/// The groups, for programs.
+/// The JSON output of `group list`.
 #[derive(Serialize)]
 struct Report {
     cluster: String,
@@ -63,7 +64,7 @@ struct ReportGroup {
     voters: usize,
     voters_present: usize,
     members: Vec<u16>,
-    /// The shard of the leader.
+    /// The shard (per-core thread) that runs the group on the leader's node.
     shard: Option<u16>,
 }
 

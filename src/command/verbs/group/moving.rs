@@ -1,4 +1,4 @@
-//! `margay group move` and `margay group rebalance`: replicas go to other nodes.
+//! `margay group move` and `margay group rebalance`: move replicas to other nodes.
 
 use crate::cluster::changes::{ChangeJob, ChangeOptions};
 use crate::cluster::{NamedNode, Warning, node_name, read_map};
@@ -38,7 +38,8 @@ impl Move {
                 node_name(&map, to),
                 node_name(&map, from)
             ),
-            // A finished move that is repeated looks the same as one with swapped nodes.
+            // The cluster cannot distinguish the repetition of a finished move from a move in which the operator has
+            // swapped `--from` and `--to`.
             advice: Some(format!(
                 "If you meant the other way: margay group move {group} --from {to} --to {from}"
             )),

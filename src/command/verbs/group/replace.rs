@@ -1,4 +1,4 @@
-//! `margay group replace`: gives a node a new replica of a group in the place of the one that it has.
+//! `margay group replace`: replaces a node's replica of a group with a new replica on the same node.
 
 use crate::cluster::{NamedNode, ReplaceTarget, ReplaceTimeouts, node_at, read_map};
 use crate::terminal::{Console, Globals, Outcome};
@@ -30,15 +30,15 @@ pub(super) struct Replace {
     dry_run: bool,
 }
 
-/// The replacement, for programs.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Report {
     group: u32,
     node: u16,
     address: String,
-    /// `possible`, `under-way` or `done`.
+    /// The progress of the replacement: `possible`, `under-way` or `done`.
     state: &'static str,
-    /// The replica that is replaced; null when that is done.
+    /// The number of the replica that is being replaced, or null once the replacement is done.
     old: Option<u16>,
     new: u16,
 }

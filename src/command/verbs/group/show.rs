@@ -1,5 +1,9 @@
-//! `margay group show`: one group with its members. For each member: what its own node reports, what the leader knows,
-//! and whether all computed the same. For a machine that keeps entries: how many live.
+//! `margay group show`: shows one Raft group and its members.
+//!
+//! For each member, the output combines the report of the member's own node with the leader's view of that member. It
+//! also says whether the members' *effect chains* agree. An effect chain is a running hash of the results of a
+//! replica's state machine. If the machine can retain log entries as part of its state, the output counts these *kept*
+//! (or *live*) entries too.
 
 use super::effect_chains::{Chains, Verdict};
 use super::kept::{KeptReports, LiveEntries};
@@ -23,30 +27,34 @@ pub(super) struct Show {
     group: u32,
 }
 
-/// The group, for programs.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Report {
     cluster: String,
     #[serde(flatten)]
     summary: GroupSummary,
     members: Vec<Member>,
-    /// Whether the effect chains of the members agree; null when they have no common index at the moment.
+    /// Whether the effect chains of the members agree. Null if fewer than two members reported a chain, or the chains
+    /// have no common index at the moment.
     chains_agree: Option<bool>,
-    /// The index at which they were compared.
+    /// The index at which the chains were compared.
     chains_index: Option<u64>,
-    /// The entries that its machine keeps; null if it cannot keep any, or no node tells.
+    /// The entries that the group's state machine keeps. Null if the machine cannot keep entries, or no node reports
+    /// them.
     live: Option<LiveEntries>,
     reasons: Vec<Reason>,
 }
 
-/// A member. What its own node reports is null when the node does not answer or has no such replica.
+/// A member of the group. The fields that come from the member's own node are null if that node does not answer, or
+/// does not have the replica.
 #[derive(Debug, Serialize)]
 struct Member {
     replica: Option<u16>,
     node: u16,
     address: String,
     member_type: &'static str,
-    /// The role; `down` when its node does not answer, `missing` when the node has no such replica.
+    /// The member's Raft role, or `down` if its node does not answer, or `missing` if the node does not have the
+    /// replica.
     role: &'static str,
     term: Option<u32>,
     commit: Option<u64>,
@@ -57,19 +65,21 @@ struct Member {
     /// The highest index that the leader knows to be on the member's disk.
     match_index: Option<u64>,
     checkpoint: Option<u64>,
-    /// How long the leader has not heard from the member, in milliseconds.
+    /// The time since the leader last heard from the member, in milliseconds.
     silent_ms: Option<u64>,
     chain_index: Option<u64>,
     chain: Option<String>,
-    /// Why its machine has stopped; null if it is running.
+    /// The reason why the member's state machine has stopped. Null if the machine is running.
     stopped: Option<String>,
-    /// The kept entry that its machine gets back next; null unless it is being rebuilt.
+    /// While the member's state machine is being rebuilt from its kept entries, the index of the next entry that it is
+    /// given. Otherwise null.
     rebuilding_at: Option<Index>,
-    /// The kept entries that it cannot read, and that no member has sent.
+    /// The kept entries that the member cannot read, and that no other member has sent to it.
     lost_entries: Vec<Index>,
-    /// Bytes that the log of its shard has written for all groups, since its process started.
+    /// The bytes that the log of the member's shard has written for all groups, since the node's process started.
     log_written_bytes: Option<u64>,
-    /// Those of them that are kept entries, copied to free segments.
+    /// The part of `log_written_bytes` that consists of kept entries, which were copied in order to free old log
+    /// segments.
     log_copied_bytes: Option<u64>,
 }
 
@@ -87,8 +97,10 @@ impl Show {
 }
 
 impl Report {
+    /// Builds the report for `group`.
+    ///
     /// # Panics
-    /// When the map does not contain the group. The caller has checked that it does.
+    /// Panics if the cluster map does not contain the group. The caller has checked that it does.
     fn new(
         snapshot: &ClusterSnapshot,
         group: GroupId,
@@ -117,7 +129,7 @@ impl Report {
     }
 }
 
-/// The problems of the group, and of the nodes that have a member of it.
+/// Returns the health problems of the group, and of the nodes that have a member of the group.
 fn reasons_of(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Vec<Reason> {
     let nodes = group.members.iter().map(|it| snapshot.address(it.node));
     let nodes: Vec<String> = nodes.collect();
@@ -141,7 +153,7 @@ impl Member {
     ) -> Self {
         let status = member.status;
         let is_leader = group.leader == Some(member.node);
-        // For the leader itself, this is the durable index of its own log.
+        // For the leader itself, the durable index of its own log serves as the match index.
         let own = status.filter(|_| is_leader).map(|own| own.durable);
         let chain = chains.applied(member.node);
         let kept = status.and(kept.0.get(&member.node));

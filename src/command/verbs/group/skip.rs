@@ -1,4 +1,8 @@
-//! `margay group skip`: skips the callback that stops a group's machine on all nodes.
+//! `margay group skip`: skips the callback whose panic has stopped a group's state machine on all nodes.
+//!
+//! A *callback* is one call into the state machine: for a command, a timer, or the start or end of a session. It is
+//! identified by the index of its log entry and its number within that entry. To skip it, each replica rebuilds its
+//! machine without that callback.
 
 use super::kept::KeptReports;
 use crate::cluster::{ClusterSnapshot, ask_leader, node_name, read_map, require_known_group};
@@ -34,13 +38,14 @@ pub(super) struct Skip {
     yes: bool,
 }
 
-/// The result, for programs.
+/// The JSON output.
 #[derive(Serialize)]
 struct Report {
     group: u32,
-    /// The entry whose callback was skipped; null if there was none.
+    /// The index of the entry whose callback was skipped. Null if nothing was skipped.
     skipped: Option<u64>,
-    /// The entry at which the machine has panicked since; null if it runs.
+    /// The index of the entry at which a panic stops the machine at the end of this command. Null if the machine is
+    /// running.
     stopped_at: Option<u64>,
 }
 
@@ -95,7 +100,8 @@ impl Skip {
         Ok(stopped_at.map_or(Exit::Done, |_| Exit::ConditionFalse))
     }
 
-    /// To its leader, a machine that is being rebuilt looks stopped. But it has not come to the entry yet.
+    /// Adds the nodes that are still rebuilding their machine to `unsure`, the nodes that have not confirmed the panic.
+    /// To the leader, such a machine looks stopped, although it has not reached the panicking entry yet.
     fn with_rebuilds(&self, mut state: SkipState, globals: &Globals) -> Result<SkipState, Failure> {
         if let SkipState::Panicked { unsure, .. } = &mut state
             && self.yes
@@ -111,7 +117,8 @@ impl Skip {
         Ok(state)
     }
 
-    /// Whether the leader has yet to reach the entry, or to hear that the others have stopped.
+    /// Returns whether it is too early to decide: the leader's machine has not reached `--index` yet, or the skip needs
+    /// other replicas to confirm that they have stopped too.
     fn is_unsettled(&self, state: &SkipState) -> bool {
         match state {
             SkipState::Runs(applied) => Some(applied.number()) < self.index,
@@ -120,7 +127,8 @@ impl Skip {
         }
     }
 
-    /// The callback to skip, if there is one and the operator has confirmed it.
+    /// Returns the callback to skip, or `None` if there is nothing to skip. Fails if the skip is refused, or if the
+    /// operator has not confirmed it with `--yes`.
     fn chosen(&self, state: &SkipState, map: &Map) -> Result<Option<(Index, u64)>, Failure> {
         let refused = |reason: String| refused::group(self.group).because(reason);
         let (callback, operation, message, unsure) = match state {
@@ -182,7 +190,7 @@ impl Skip {
     }
 }
 
-/// Whether the machine has come beyond a callback.
+/// Returns whether the machine has advanced beyond the callback `skipped`.
 fn is_past(state: &SkipState, skipped: (Index, u64)) -> bool {
     match state {
         SkipState::Runs(applied) => *applied >= skipped.0,

@@ -1,4 +1,4 @@
-//! `margay group transfer`: lets another voter lead a group.
+//! `margay group transfer`: transfers the leadership of a group to another voter.
 
 use crate::cluster::{NamedNode, ask_leader, node_at, node_name, read_map};
 use crate::terminal::{Console, Globals, Outcome, refused};
@@ -24,13 +24,13 @@ pub(super) struct Transfer {
     dry_run: bool,
 }
 
-/// The transfer, for programs.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Report {
     group: u32,
     node: u16,
     address: String,
-    /// `possible` or `done`.
+    /// The progress of the transfer: `possible` (in a dry run) or `done`.
     state: &'static str,
 }
 

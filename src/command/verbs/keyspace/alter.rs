@@ -1,4 +1,4 @@
-//! `margay keyspace alter`: gives the groups of a keyspace other options, or more or fewer replicas.
+//! `margay keyspace alter`: changes the state machine options or the number of replicas, for all groups of a keyspace.
 
 use super::options_update::OptionsUpdate;
 use crate::cluster::changes::{ChangeJob, ChangeOptions};
@@ -44,12 +44,12 @@ pub(super) struct Alter {
     change_options: ChangeOptions,
 }
 
-/// A change of options, for programs.
+/// The JSON output for a change of options.
 #[derive(Serialize)]
 struct Report {
     keyspace: String,
     dry_run: bool,
-    /// The groups that had other options.
+    /// The number of groups whose options were changed, or would be changed in a dry run.
     changed_groups: usize,
 }
 

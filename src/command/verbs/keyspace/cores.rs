@@ -1,13 +1,16 @@
-//! Tells when a new keyspace cannot use all cores. Its number of groups can never be changed.
+//! Builds the note that a new keyspace cannot use all cores of the cluster.
+//!
+//! A replica runs on one shard (one core of a node), so a keyspace with few groups leaves shards idle. The operator
+//! should learn that at once, because the number of groups can never be changed.
 
 use margay_types::GroupId;
 use margay_wire::admin::Map;
 use std::collections::BTreeSet;
 
-/// With this many groups for each shard, every core leads about as many as the others.
+/// The recommended number of groups per shard of a node. With this many, all shards lead about equally many groups.
 const GROUPS_PER_SHARD: usize = 8;
 
-/// A note, if these groups leave shards without work on nodes that have several.
+/// Returns a note if some shards have no replica of `groups`. Nodes with a single shard are not considered.
 pub(super) fn idle_note(map: &Map, groups: &[GroupId]) -> Option<String> {
     let nodes = map.nodes.iter().filter(|node| node.shards > 1);
     let all: usize = nodes.clone().map(|node| usize::from(node.shards)).sum();

@@ -1,4 +1,5 @@
-//! `margay keyspace create`: creates a keyspace. Repeating it does not create a second one.
+//! `margay keyspace create`: creates a keyspace, which is a named set of Raft groups that run the same state machine.
+//! Repeating the command does not create a second keyspace.
 
 use super::options;
 use super::options_update::note_capacity_shortage;
@@ -19,9 +20,10 @@ use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Sprea
 use serde::Serialize;
 use std::ffi::OsString;
 
-/// About the memory of a replica without data.
+/// The approximate memory use of a replica that has no data.
 const EMPTY_GROUP_BYTES: u64 = 12 << 10;
-/// Fewer groups fit between any two marks.
+/// The number of groups from which `require_capacity` checks the nodes. Fewer empty groups fit between any two of the
+/// watermarks at which a node reacts to its memory use.
 const GROUPS_UNCHECKED_MAX: u32 = 32;
 
 /// Create a keyspace; safe to repeat
@@ -64,11 +66,11 @@ pub(super) struct Create {
     options: Vec<OsString>,
 }
 
-/// The created keyspace, for programs.
+/// The JSON output.
 #[derive(Serialize)]
 struct CreateReport {
     existed: bool,
-    /// Whether its keys are spread over its groups.
+    /// Whether the keyspace's keys are spread over its groups.
     spread: bool,
     keyspace: ReportKeyspace,
 }
@@ -97,7 +99,7 @@ impl Create {
             },
             options: options.bytes.clone(),
             groups: self.groups,
-            // 0 stands for the default, which depends on the number of nodes. Only the cluster knows that.
+            // 0 selects the default. It depends on the number of nodes, so only the cluster can choose it.
             replicas: self.replicas.unwrap_or(0),
         };
         options.check(console, request.machine_version)?;
@@ -151,7 +153,8 @@ impl Create {
         Ok(Exit::Done)
     }
 
-    /// Says how a keyspace that has begun with fewer replicas than the default gets the others.
+    /// Returns a note for a keyspace that starts with fewer replicas than the default. The note says how the keyspace
+    /// gets the remaining replicas.
     fn growth_note(&self, offers: &MachineOffers<'_>) -> String {
         let how = match offers.rules_in_force() >= Some(Rules::GROWTH) {
             true => format!("it grows to {REPLICAS_DEFAULT} as nodes join"),
@@ -163,7 +166,10 @@ impl Create {
         format!("note: the keyspace has one replica per node; {how}")
     }
 
-    /// Group 0 is exempt from the marks of memory, so the nodes themselves would take any number of groups.
+    /// Checks that the nodes have enough memory and disk space for the new groups.
+    ///
+    /// The nodes themselves would accept any number of groups, because keyspaces are created through group 0 (the
+    /// metadata group), which is exempt from their memory watermarks.
     fn require_capacity(&self, map: &Map) -> Result<(), Failure> {
         if self.groups < GROUPS_UNCHECKED_MAX || map.keyspaces.iter().any(|it| it.name == self.name)
         {
@@ -186,7 +192,8 @@ impl Create {
         }
     }
 
-    /// The first setting in which the keyspace of this name differs, if a node tells.
+    /// Describes the first setting in which the existing keyspace of this name differs from the requested one. Returns
+    /// `None` if no node reports that keyspace.
     fn difference(&self, globals: &Globals) -> Option<String> {
         let layout = slot_map(&globals.addresses(), globals.timeout()).ok()?;
         let known = layout

@@ -1,4 +1,4 @@
-//! `margay keyspace delete`: deletes a keyspace with everything in it. Repeating it is safe.
+//! `margay keyspace delete`: deletes a keyspace with all its data. The command is safe to repeat.
 
 use super::report::ReportKeyspace;
 use crate::cluster::{ClusterSnapshot, attempts, endpoint_failure, in_parallel, node_at};
@@ -14,7 +14,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long the nodes that answer have to remove their replicas before they are named.
+/// How long to wait for the nodes to remove their replicas. Nodes that take longer are listed as pending in the output.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delete a keyspace with everything in it; this cannot be undone
@@ -29,7 +29,7 @@ pub(super) struct Delete {
     yes: bool,
 }
 
-/// What was deleted, or would be, for programs.
+/// The JSON output, which describes the keyspace that was deleted, or would be deleted with `--yes`.
 #[derive(Serialize)]
 struct Report {
     /// Whether the keyspace existed. If not, nothing was deleted.
@@ -37,8 +37,8 @@ struct Report {
     deleted: bool,
     /// Null if the keyspace did not exist.
     keyspace: Option<ReportKeyspace>,
-    /// About how many entries its groups had written, and how many sessions were open; null for groups whose nodes did
-    /// not answer.
+    /// The approximate number of log entries that the keyspace's groups had written. This field and `sessions` (the
+    /// number of open sessions) are null if any group has no replica on a node that answered.
     entries: Option<u64>,
     sessions: Option<u64>,
     /// The nodes that are not known to have removed their replicas.
@@ -82,7 +82,7 @@ impl Delete {
                     pending(&snapshot, &groups, deadline.at_most(REMOVAL_TIMEOUT));
                 console.result(&report, text);
             }
-            // Somebody else deleted it in between, or an answer was lost.
+            // Another operator has deleted the keyspace in the meantime, or the answer to an earlier try was lost.
             KeyspaceDeleted::Gone => console.result(&Report::of_none(), |_| self.absent()),
             KeyspaceDeleted::RulesNeeded(rules) => {
                 let reason =
@@ -101,7 +101,8 @@ impl Delete {
     }
 }
 
-/// Waits until the members of these groups have removed their replicas. Returns those that have not, or do not answer.
+/// Waits until the member nodes of `groups` have removed their replicas. Returns the nodes that have not done so by the
+/// deadline, or that do not answer.
 fn pending(snapshot: &ClusterSnapshot, groups: &[GroupId], deadline: Deadline) -> Vec<PendingNode> {
     let known = groups.iter().filter_map(|group| snapshot.map.group(*group));
     let members: BTreeSet<NodeId> = known.flat_map(|it| it.members.iter().copied()).collect();
@@ -109,7 +110,8 @@ fn pending(snapshot: &ClusterSnapshot, groups: &[GroupId], deadline: Deadline) -
         .iter()
         .filter_map(|it| snapshot.map.node(*it))
         .collect();
-    // The groups of a keyspace have consecutive numbers, so the first replica from there on tells.
+    // The groups of a keyspace have consecutive numbers. So it is enough to ask each node for its first replica at or
+    // after the lowest number, and to check whether that replica belongs to the keyspace.
     let request = StatusRequest {
         from_group: groups.iter().copied().min().unwrap_or(GroupId::SYSTEM),
         groups_max: 1,

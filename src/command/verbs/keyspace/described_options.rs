@@ -1,4 +1,5 @@
-//! The options of a described machine, from `NAME=VALUE` or from a file of TOML or JSON.
+//! Encodes the options of a *described* state machine, which is a machine with a JSON schema. The options come from
+//! `NAME=VALUE` arguments, or from a TOML or JSON file.
 
 use crate::terminal::text_of;
 use margay_client::input::size;
@@ -7,6 +8,8 @@ use margay_json::{Description, Mistake};
 use serde_json::{Map, Value};
 use std::path::Path;
 
+/// Encodes the `NAME=VALUE` pairs in `typed`. Options that are not named keep their values from the encoded options in
+/// `base`, or else get their defaults.
 pub(super) fn of_pairs(
     description: &Description,
     base: &[u8],
@@ -14,7 +17,8 @@ pub(super) fn of_pairs(
 ) -> Result<Vec<u8>, Failure> {
     let value = |(name, text): &(&str, &str)| {
         let value = match serde_json::from_str(text) {
-            // `name=5` and `name=true` may be meant as text, and a very large number has to be.
+            // Prefer the JSON value, and use a string if only that fits the schema. `name=5` and `name=true` may be
+            // meant as text, and a very large number must be passed as a string.
             Ok(value) if fits(description, name, &value) => value,
             Ok(value) if !fits(description, name, &Value::from(*text)) => value,
             Ok(_) | Err(_) => Value::from(*text),
@@ -34,7 +38,8 @@ pub(super) fn of_pairs(
         .map_err(|it| refusal(description, Failure::new(Code::ValueRefused), &it))
 }
 
-/// The options in a file; `None` if it has encoded bytes. Its name says which, or else its contents.
+/// Encodes the options in a TOML or JSON file, whose content is `bytes`. Returns `None` if the file already contains
+/// encoded options. The format is chosen by the file's extension, or else by its content.
 pub(super) fn of_file(
     description: &Description,
     file: &Path,
@@ -52,7 +57,7 @@ pub(super) fn of_file(
         (Some("bin"), _) | (_, None) => return Ok(None),
         (Some("toml"), Some(text)) => toml_of(text),
         (Some("json"), Some(text)) => margay_json::parse(text.as_bytes()),
-        // The digit 5 is also the encoding of 53.
+        // A bare number is ambiguous: the character `5` is also the binary encoding of the number 53.
         (_, Some(text)) if text.trim().parse::<f64>().is_ok() => {
             return Err(with_options(description, malformed())
                 .with("reason", "it has a number, but not the name of an option")
@@ -93,7 +98,8 @@ fn toml_of(text: &str) -> Result<Value, Mistake> {
 
 fn json_of(value: toml::Value) -> Value {
     match value {
-        // TOML rounds no integer, so a large one may take the form that JSON has for it.
+        // TOML integers are exact, so an integer beyond 53 bits can be converted to a string, which is the form that
+        // Margay's JSON uses for large numbers.
         toml::Value::Integer(number) if number.unsigned_abs() >> 53 > 0 => {
             number.to_string().into()
         }
@@ -116,7 +122,7 @@ fn fits(description: &Description, name: &str, value: &Value) -> bool {
     description.encode_options(&given.into()).is_ok()
 }
 
-/// Where a number is wanted, a size such as `64MiB` will do.
+/// Encodes options that are given as JSON. An option that needs a number also accepts a size such as `64MiB`.
 fn encode(description: &Description, mut given: Value) -> Result<Vec<u8>, Mistake> {
     for (name, value) in given.as_object_mut().into_iter().flatten() {
         let bytes = value.as_str().and_then(|it| size(it).ok()).map(Value::from);
@@ -153,7 +159,7 @@ fn with_options(description: &Description, failure: Failure) -> Failure {
     }
 }
 
-/// Each option as it can be typed, with the first line of what its author says about it.
+/// Formats each option as a line with `NAME=VALUE`, followed by the first line of the option's documentation.
 pub(super) fn lines(description: &Description, options: &Value) -> Vec<String> {
     let Some(fields) = options.as_object() else {
         return Vec::from_iter((!options.is_null()).then(|| options.to_string()));

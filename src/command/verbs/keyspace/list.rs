@@ -12,7 +12,7 @@ use serde::Serialize;
 #[derive(Args, Debug)]
 pub(super) struct List {}
 
-/// All keyspaces, for programs.
+/// The JSON output.
 #[derive(Serialize)]
 struct ListReport {
     index: u64,

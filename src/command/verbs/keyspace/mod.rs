@@ -1,4 +1,5 @@
-//! `margay keyspace`: keyspaces, which are named sets of groups.
+//! `margay keyspace`: dispatches the subcommands that manage keyspaces. A keyspace is a named set of Raft groups that
+//! run the same state machine.
 
 mod alter;
 mod cores;

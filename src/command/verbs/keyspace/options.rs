@@ -1,4 +1,7 @@
-//! The options of a machine on the command line: by name, or as a file.
+//! Converts the `--options` arguments of a command line into the encoded options of a state machine.
+//!
+//! The arguments are either `NAME=VALUE` pairs or a single file. Pairs work for the built-in (*ready*) machines, and
+//! for *described* machines, which have a JSON schema. Other machines need a file that contains the encoded bytes.
 
 use super::described_options;
 use crate::terminal::{Console, exact_size, refused, text_of};
@@ -10,18 +13,20 @@ use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::path::Path;
 
-/// The options that the user has given, as their machine encodes them.
+/// The options that the user has given, in the encoding of their state machine.
 #[derive(Debug, Default)]
 pub(super) struct EncodedOptions {
-    /// Empty without options.
+    /// The encoded options. Empty if the user has given none.
     pub(super) bytes: Vec<u8>,
-    /// The version of the author's machine for which this binary has encoded them, if it has.
+    /// The machine version for which this binary has encoded the options. `None` for built-in machines, and if this
+    /// binary has not encoded the options.
     version: Option<u32>,
     warning: Option<String>,
 }
 
 impl EncodedOptions {
-    /// Checks them against the version that the keyspace begins with, which might read the bytes as something else.
+    /// Checks that the options were encoded for `version`, the machine version of the keyspace. Another version might
+    /// decode the bytes as something else. Also prints the warning, if there is one.
     pub(super) fn check(&self, console: &Console, version: u32) -> Result<(), Failure> {
         self.warning.iter().for_each(|it| console.warn(it));
         let Some(own) = self.version.filter(|it| *it != version) else {
@@ -35,10 +40,12 @@ impl EncodedOptions {
     }
 }
 
-/// Encodes the options that the user typed. Those that no `NAME=VALUE` names stay as in `base`, or get their defaults.
+/// Encodes the options that the user has typed. With `NAME=VALUE` pairs, the options that are not named keep their
+/// values from the encoded options in `base`, or else get their defaults.
 ///
 /// # Errors
-/// The option or value that does not exist, with the valid ones. Or that the file cannot be read.
+/// Fails if a value is invalid, if the file cannot be read, or if an option does not exist. In the last case, the
+/// failure lists the valid options.
 pub(super) fn read(
     catalog: &Catalog,
     machine: &str,
@@ -48,7 +55,7 @@ pub(super) fn read(
     let named: Option<Vec<(&str, &str)>> = typed.iter().map(|it| name_and_value(it)).collect();
     match (typed, named) {
         ([], _) => Ok(EncodedOptions::default()),
-        // The name of a file may look like an option with its value.
+        // A file name may look like `NAME=VALUE`. An existing file takes precedence.
         ([file], Some(_)) if Path::new(file).is_file() => of_file(catalog, machine, file),
         (_, Some(named)) => of_pairs(catalog, machine, base, &named).map_err(|failure| match named
             .iter()
@@ -148,7 +155,8 @@ fn refused(name: &str, reason: String) -> Failure {
         .with("reason", reason)
 }
 
-/// Splits `NAME=VALUE`. A path may look the same, so text with a slash counts as a path.
+/// Splits `NAME=VALUE`. A path may contain `=` too, so this returns `None` if the name has a slash, or any other
+/// character than ASCII letters, digits, `_` and `-`.
 fn name_and_value(typed: &OsStr) -> Option<(&str, &str)> {
     let (name, value) = typed.to_str()?.split_once('=')?;
     let (name, value) = match name.trim_end() {
@@ -159,7 +167,8 @@ fn name_and_value(typed: &OsStr) -> Option<(&str, &str)> {
     name.chars().all(is_name).then_some((name, value))
 }
 
-/// The machines that come with Margay know the units of their options.
+/// Encodes the options of a built-in machine. These options have known units, so sizes such as `64MiB` are accepted for
+/// the options that count bytes.
 fn of_ready(
     machine: &str,
     mut options: Vec<NamedOption>,
@@ -198,7 +207,7 @@ fn listed(machine: &str, options: &[NamedOption]) -> String {
     )
 }
 
-/// The value of an option, in the form in which it can be typed.
+/// Formats the value of an option in a form that `--options` accepts.
 pub(super) fn shown(option: &NamedOption) -> String {
     match option.unit {
         Unit::Bytes if option.is_count() => option.value.to_string(),
@@ -206,7 +215,8 @@ pub(super) fn shown(option: &NamedOption) -> String {
     }
 }
 
-/// The most memory that one group of a ready machine may use with these options.
+/// Returns the limit that the encoded options in `bytes` set for the state of one group. Returns `None` if `machine` is
+/// not a built-in machine with such a limit.
 pub(super) fn limit_bytes(machine: &str, bytes: &[u8]) -> Option<u64> {
     let is_limit =
         |it: &NamedOption| matches!(it.name, "state_bytes_max" | "bytes_max" | "queue_bytes_max");

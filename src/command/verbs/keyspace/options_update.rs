@@ -1,4 +1,7 @@
-//! Changes the options of a keyspace, group by group. It looks before each step, so it can be repeated.
+//! Changes the state machine options of a keyspace, in each of its groups.
+//!
+//! The groups change independently, so an interruption can leave them with different options. The update first reads
+//! each group's current options and skips the groups that need no change, so it can be repeated.
 
 use super::options;
 use crate::cluster::keyspaces::named;
@@ -17,10 +20,10 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 const GROUPS_AT_ONCE: usize = 32;
-/// The pause between two looks at whether the entry is applied.
+/// The pause between two polls of whether a group has applied its new options.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
-/// The options that an operator wants for a keyspace.
+/// An operator's request to change the options of a keyspace.
 pub(super) struct OptionsUpdate<'a> {
     pub(super) console: &'a Console,
     pub(super) globals: &'a Globals,
@@ -31,10 +34,12 @@ pub(super) struct OptionsUpdate<'a> {
 }
 
 impl OptionsUpdate<'_> {
-    /// Returns the number of groups that had other options. No group changes unless all would.
+    /// Changes the options, and returns the number of groups that needed a change. All these groups first check the
+    /// change in a dry run, and none is changed if any refuses. With `is_plan`, only the dry run takes place.
     ///
     /// # Errors
-    /// If the options are not those of the machine, the machine refuses them, or a group does not answer.
+    /// Fails if the options are not valid for the machine, if the machine refuses the change, or if a group does not
+    /// answer.
     pub(super) fn run(&self, is_plan: bool) -> Result<usize, Failure> {
         let (globals, map, groups) = (self.globals, self.map, &self.keyspace.groups);
         let in_force = for_each(groups, |group| ask(globals, map, *group, None))?;
@@ -77,10 +82,10 @@ impl OptionsUpdate<'_> {
     }
 }
 
-/// Checks options before there is a keyspace that could get them.
+/// Checks, before a keyspace is created from `request`, that its options could later be changed to `typed`.
 ///
 /// # Errors
-/// If they are not those of the machine, or it would not change to them.
+/// Fails if the options are not valid for the machine, or if the machine would refuse the change.
 pub(crate) fn check_options(
     catalog: &Catalog,
     machines: &Registry,
@@ -96,10 +101,10 @@ pub(crate) fn check_options(
     reason.map_or(Ok(()), |it| Err(refused::because(it)))
 }
 
-/// Gives a keyspace other options. Returns the number of groups that had others.
+/// Changes the options of the keyspace `name`. Returns the number of groups that needed a change.
 ///
 /// # Errors
-/// As for `keyspace alter`.
+/// Fails if the keyspace does not exist, or if `OptionsUpdate::run` fails.
 pub(crate) fn alter_options(
     console: &Console,
     globals: &Globals,
@@ -120,10 +125,11 @@ pub(crate) fn alter_options(
     .run(false)
 }
 
-/// Gives a restored keyspace other options. Its states have brought those of their backup.
+/// Changes the options of a keyspace that was just restored. This is a separate step, because the restored states
+/// contain the options from the time of the backup.
 ///
 /// # Errors
-/// As for `keyspace alter`.
+/// Fails like `alter_options`. The failure adds that the restore itself has succeeded.
 pub(crate) fn alter_restored(
     console: &Console,
     globals: &Globals,
@@ -139,7 +145,8 @@ pub(crate) fn alter_restored(
     })
 }
 
-/// Says so if the nodes would be full before the keyspace is. A limit is no reservation, so that is not refused.
+/// Prints a note if a node would run out of memory or disk space before the keyspace reaches its size limit. This is
+/// not an error, because a limit does not reserve any space.
 pub(super) fn note_capacity_shortage(
     console: &Console,
     map: &Map,
@@ -149,7 +156,7 @@ pub(super) fn note_capacity_shortage(
     let Some(limit_bytes) = options::limit_bytes(&keyspace.machine, options) else {
         return;
     };
-    // Keys may all be in the first group.
+    // Consider only the first group, because all keys may be in that group.
     let (usage, first) = (
         Usage::of_map(map),
         &keyspace.groups[..keyspace.groups.len().min(1)],
@@ -164,7 +171,8 @@ pub(super) fn note_capacity_shortage(
     }
 }
 
-/// The options in force in a group, or the refusal of a change.
+/// Sends `change`, if there is one, to the leader of a group, and returns the options that are in force there. Fails if
+/// the leader refuses the change.
 pub(super) fn ask(
     globals: &Globals,
     map: &Map,

@@ -1,9 +1,9 @@
-//! The part about a keyspace that all reports share.
+//! Defines the description of a keyspace that the JSON outputs of `keyspace create`, `list` and `delete` share.
 
 use margay_wire::admin::Keyspace;
 use serde::Serialize;
 
-/// A keyspace, for programs.
+/// A keyspace, as it appears in JSON output.
 #[derive(Serialize)]
 pub(super) struct ReportKeyspace {
     pub(super) name: String,

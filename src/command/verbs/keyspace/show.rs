@@ -1,7 +1,10 @@
-//! `margay keyspace show`: one keyspace with its options, its groups, and the keys that each group has.
+//! `margay keyspace show`: shows one keyspace with its options, its groups, and the share of the keys that each group
+//! has.
 //!
-//! The options are those in force in its first group, or those of its creation if that does not answer. Those of
-//! described machines are shown by name. Of others, only their own codec can read them.
+//! The command shows the options that are in force in the first group. If that group does not answer, it shows the
+//! options with which the keyspace was created. Options are shown by name if the state machine is built in or
+//! *described* (has a JSON schema). The options of other machines are shown in hexadecimal, because only the machine's
+//! own codec can decode them.
 
 use super::described_options;
 use super::options::shown;
@@ -31,20 +34,20 @@ pub(super) struct Show {
     name: String,
 }
 
-/// The keyspace, for programs.
+/// The JSON output.
 #[derive(Serialize)]
 struct Report {
     name: String,
     machine: String,
     machine_version: u32,
-    /// The options by name; null for machines that are not described, or when the nodes did not report them.
+    /// The options by name. Null if this binary cannot decode them, or if the nodes did not report them.
     options: Option<Value>,
-    /// The options as the machine's codec encodes them; null when the nodes' version does not report them.
+    /// The encoded options, in hexadecimal. Null if the nodes' version does not report them.
     options_hex: Option<String>,
-    /// Whether its keys are spread over its groups.
+    /// Whether the keyspace's keys are spread over several groups.
     spread: bool,
     groups: Vec<ReportGroup>,
-    /// What the nodes use that have its replicas.
+    /// The resource usage of the nodes that have replicas of the keyspace.
     usage: Vec<NodeUsage>,
 }
 
@@ -58,13 +61,14 @@ struct ReportGroup {
     state: &'static str,
     leader: Option<u16>,
     leader_address: Option<String>,
-    /// The nodes that have its replicas.
+    /// The nodes that have replicas of the group.
     replicas: Vec<u16>,
-    /// The size of its state; null if no node tells it.
+    /// The size of the group's state. Null if no node reports it.
     state_bytes: Option<u64>,
-    /// How much of its limit that is.
+    /// The size of the group's state, as a percentage of its limit.
     full_percent: Option<u16>,
-    /// Whether it has other options than the first group, as after an `alter` that was interrupted.
+    /// Whether the group's options differ from those of the first group, for example after an interrupted
+    /// `keyspace alter`.
     has_other_options: bool,
 }
 
@@ -119,14 +123,15 @@ impl Show {
         Ok(Exit::Done)
     }
 
-    /// Which type of machine the keyspace runs. Only a group knows that.
+    /// Fetches the names that identify the type of the keyspace's state machine. Only a group of the keyspace knows
+    /// them, so this connects as a client.
     fn machine_names(&self, endpoints: &[String], deadline: Deadline) -> Option<MachineNames> {
         let left = || deadline.left().unwrap_or_default();
         let client = Client::connect_with(&endpoints.join(","), Options::default(), left()).ok()?;
         Some(client.within(left()).any_keyspace(&self.name).ok()?.1)
     }
 
-    /// The details of the keyspace; `None` when the nodes' version does not report them.
+    /// Fetches the details of the keyspace. Returns `None` if the nodes' version does not report them.
     fn details(
         &self,
         endpoints: &[String],
@@ -140,7 +145,8 @@ impl Show {
     }
 }
 
-/// The options that the leader of the first group has, if it has a leader and is not too old to tell.
+/// Fetches the current options from the leader of the first group. Returns `None` if the group has no leader, or if the
+/// request fails, for example because the leader's version is too old.
 fn in_force(
     globals: &Globals,
     snapshot: &ClusterSnapshot,
@@ -162,7 +168,8 @@ fn in_force(
     answer.ok()?.ok().map(|it| it.bytes)
 }
 
-/// The options for programs and for people, if this binary can read them.
+/// Decodes the options, and returns them both as JSON and as lines of text. Returns `None` if this binary cannot decode
+/// them.
 fn by_name(
     catalog: &Catalog,
     keyspace: &Keyspace,
@@ -170,7 +177,7 @@ fn by_name(
     names: impl Fn() -> Option<MachineNames>,
 ) -> Option<(Value, Vec<String>)> {
     let machine = keyspace.machine.as_str();
-    // A server may have its own `queue` or `kv`, whose options mean something else.
+    // A custom server may have its own machine called `queue` or `kv`, whose options mean something else.
     let is_ready = || names().is_some_and(|it| it.own.as_deref() == Some(machine));
     let ready = named_options(machine, bytes).filter(|_| !catalog.is_own(machine));
     if let Some(options) = ready.filter(|_| !matches!(machine, "queue" | "kv") || is_ready()) {
@@ -279,7 +286,7 @@ fn text(report: &Report, options: Option<Vec<String>>) -> String {
     lines.join("\n")
 }
 
-/// The keys of a group, in words.
+/// Formats the keys of a group as `none`, `all`, or a list of slot ranges.
 fn keys(group: &ReportGroup) -> String {
     if group.slot_count == 0 {
         return "none".to_owned();

@@ -1,11 +1,16 @@
-//! `margay node move`: tells the cluster that nodes run at other addresses, with the data that they had.
+//! `margay node move`: notifies the cluster that nodes run at new addresses, with their existing data.
+//!
+//! The addresses are stored in the *node table*, which has one row per node. Group 0 (the cluster's metadata group)
+//! maintains the table, and every node has a copy. If all addresses have changed, group 0 has no quorum, so `--all`
+//! first sends the new addresses directly to each node.
 //!
 //! ```text
-//!   one node    it answers there ──> group 0 has the address
-//!   --all       each says who it is ──> each gets the whole list, without a quorum ──> they meet ──> group 0 has it
+//!   one node   check that it answers at the new address ──> commit the address in group 0
+//!   --all      identify each node ──> send each node all addresses ──> they reconnect ──> commit in group 0
 //! ```
 //!
-//! Then `move_counts` shuts out the directories that the nodes were copied from.
+//! A node may have been moved by copying its data directory. So as the last step, `move_counts` makes the cluster
+//! reject the original directories.
 
 use super::change::{self, find, info_of, require_original};
 use super::move_counts::{confirm, require_intact_copies};
@@ -49,7 +54,7 @@ pub(super) struct Move {
     lose_writes: bool,
 }
 
-/// The addresses, for programs.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Report {
     dry_run: bool,
@@ -63,11 +68,12 @@ struct AddressChange {
     new_address: String,
 }
 
-/// A row, and the address at which its node answers.
+/// A row of the node table, and the node's address after the move.
 type LocatedNode = (NodeRow, String);
 
 impl Move {
-    /// Does it go by the endpoints? With `--all` they are outdated.
+    /// Returns whether the command contacts the nodes of `--endpoints`. With `--all` it does not, because those
+    /// addresses are outdated.
     pub(super) const fn asks_endpoints(&self) -> bool {
         self.all.is_empty()
     }
@@ -101,7 +107,8 @@ impl Move {
         }
     }
 
-    /// Refuses before anything changes, if a loss can be seen by then. `confirm` looks again when the nodes have met.
+    /// Checks, before anything is changed, that abandoning the original directories loses no writes. Some losses become
+    /// visible only after the nodes have reconnected, so `confirm` repeats the check then.
     fn preview_losses(
         &self,
         console: &Console,
@@ -131,7 +138,8 @@ impl Move {
     ) -> Result<LocatedNode, Failure> {
         let info = info_of(globals, &address)?;
         let known = identify(globals, &address)?;
-        // The node may lead group 0, and the others know only its old address.
+        // Use the new address as an endpoint too. The moved node may be the leader of group 0, and the other nodes know
+        // only its old address.
         let mut endpoints = globals.addresses();
         let is_member = is_same_cluster(globals, &known);
         if known.table.row_of(known.incarnation).is_some() && is_member {
@@ -140,7 +148,7 @@ impl Move {
         let table = change::table(&endpoints, globals)?;
         let there = table.row_of(known.incarnation);
         let row = match (find(&table, named), there, named) {
-            // A repeat names an address that the table has no more.
+            // If the command is repeated, it names an old address that is no longer in the table.
             (Err(_), Some(row), NamedNode::Address(_)) if row.address == address => row.clone(),
             (found, ..) => found?,
         };
@@ -192,7 +200,8 @@ impl Move {
             };
             console.note(&format!("{} is not listed, and {outcome}", row_name(row)));
         }
-        // An earlier run may have given one a free address, and told only some nodes.
+        // Include the unlisted nodes that have ever moved. An earlier run may have assigned an unused address to such a
+        // node, and notified only some of the nodes.
         unlisted.retain(|(row, address)| row.address != *address || row.move_count > 0);
         self.preview_losses(console, globals, &all, &found)?;
         if self.dry_run {
@@ -217,13 +226,14 @@ impl Move {
     }
 }
 
-/// Who runs at an address, and what it knows.
+/// Fetches the identity of the node at `address`, together with that node's copy of the node table.
 fn identify(globals: &Globals, address: &str) -> Result<KnownNodes, Failure> {
     let known = fetch_table(address, globals.deadline())?;
     known.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
 }
 
-/// Is a node of the cluster of the first endpoint that has one?
+/// Returns whether the node that sent `known` is in the same cluster as the endpoints. The first endpoint that answers
+/// and belongs to a cluster is used for the comparison.
 fn is_same_cluster(globals: &Globals, known: &KnownNodes) -> bool {
     let endpoints = globals.addresses();
     let mut answers = endpoints.iter().filter_map(|it| identify(globals, it).ok());
@@ -231,7 +241,8 @@ fn is_same_cluster(globals: &Globals, known: &KnownNodes) -> bool {
     first.is_some_and(|it| it.cluster == known.cluster)
 }
 
-/// The row of the node at each address, by number. All must be members of one cluster, and differ.
+/// Pairs each address in `all` with the row of the node that answered there, and sorts the pairs by node number. Fails
+/// unless the nodes are distinct members of one cluster.
 fn match_rows(
     table: &NodeTable,
     all: &[String],
@@ -268,8 +279,11 @@ fn match_rows(
     Ok(found)
 }
 
-/// The members that are not listed, each with its address. No two may share one, so a member whose address is taken
-/// gets one that a listed node has left. There are as many of these as of new ones.
+/// Returns the members that `--all` does not list, each with the address that it has after the move.
+///
+/// No two members may share an address. So if a listed node has taken the address of an unlisted member, that member
+/// gets an address that a listed node has vacated. There are enough vacated addresses, because the listed nodes vacate
+/// as many as they take.
 fn unlisted(table: &NodeTable, found: &[LocatedNode]) -> Vec<LocatedNode> {
     let is_taken = |address: &String| found.iter().any(|(_, new)| new == address);
     let left = found.iter().map(|(row, _)| &row.address);
@@ -283,7 +297,8 @@ fn unlisted(table: &NodeTable, found: &[LocatedNode]) -> Vec<LocatedNode> {
     rows.map(with_address).collect()
 }
 
-/// An address that a row has already is named all the same: a node or group 0 may still lack it.
+/// Builds the address updates for `found`. An address that is already in its row is included too, because another node
+/// or group 0 may still lack it.
 fn addresses(found: &[LocatedNode]) -> Vec<NodeAddress> {
     let address = |(row, address): &LocatedNode| match row.address == *address {
         true => NodeAddress::of(row),

@@ -1,4 +1,9 @@
-//! What the verbs share that change one row of the table of nodes: they find the row, ask, and report it.
+//! Provides the steps shared by the subcommands that change one row of the node table: finding the row, checking the
+//! node, requesting the change, and reporting the result.
+//!
+//! The *node table* lists the cluster's nodes, each with its address and membership state. A row identifies its node by
+//! the *incarnation*, which is the id of the node's data directory. A node that has left or was removed keeps a row in
+//! the state *gone*.
 
 use crate::cluster::changes::ReportMove;
 use crate::cluster::node_tables::{
@@ -21,7 +26,7 @@ use serde::Serialize;
 use std::fmt::Display;
 use std::time::Duration;
 
-/// How long a node has to prove that it runs.
+/// The timeout of a request that only checks whether a node is running at an address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The node that a verb is about.
@@ -36,16 +41,16 @@ pub(super) struct Target {
     pub(super) dry_run: bool,
 }
 
-/// A node after a change, for programs.
+/// The JSON output, which describes a node after a change.
 #[derive(Serialize)]
 pub(super) struct Report {
     dry_run: bool,
     node: u16,
     address: String,
     zone: String,
-    /// `joining`, `active`, `draining`, `leaving` or `gone`.
+    /// The node's membership state: `joining`, `active`, `draining`, `leaving` or `gone`.
     life: String,
-    /// For a leave that is only planned: how the groups would change.
+    /// In a dry run of `node leave`, the planned moves of replicas.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     moves: Vec<ReportMove>,
 }
@@ -69,12 +74,13 @@ impl Report {
 }
 
 impl Target {
-    /// The row that is meant, which may be a tombstone.
+    /// Fetches the row of the named node. The node may already be gone.
     pub(super) fn row(&self, globals: &Globals) -> Result<NodeRow, Failure> {
         find(&table(&globals.addresses(), globals)?, &self.node)
     }
 
-    /// Plans or makes a change, and returns the node's row after it.
+    /// Makes a change to the named node, or only plans it with `--dry-run`. Returns the node's row after the change,
+    /// and the cluster's answer.
     pub(super) fn change(
         &self,
         globals: &Globals,
@@ -85,19 +91,20 @@ impl Target {
         Ok((row_of(&changed.table, node)?, changed))
     }
 
-    /// See [`state_text`].
+    /// Calls [`state_text`] with this command's `--dry-run` flag.
     pub(super) fn state_text(&self, row: &NodeRow, what: impl Display) -> String {
         state_text(row, self.dry_run, what)
     }
 }
 
-/// `node 2 (10.0.0.2:7400) is draining`, or that it would be.
+/// Formats a sentence such as `node 2 (10.0.0.2:7400) is draining`. In a dry run, "is" becomes "would be".
 pub(super) fn state_text(row: &NodeRow, dry_run: bool, what: impl Display) -> String {
     let verb = if dry_run { "would be" } else { "is" };
     format!("{} {verb} {what}", row_name(row))
 }
 
-/// Waits while a node has a state that ends by itself. Returns its row.
+/// Waits until a node has left the state `transient`, such as joining or leaving, and returns the node's new row. Fails
+/// if the node is still in that state at the timeout.
 pub(super) fn wait_for_row(
     globals: &Globals,
     row: &NodeRow,
@@ -124,13 +131,14 @@ pub(super) fn wait_for_row(
         .remedy("margay health   shows what it waits for"))
 }
 
-/// The table of the cluster, which must have rules 6.
+/// Fetches the node table from the cluster's leader. Fails if the cluster's version is older than rules 6, which the
+/// table requires.
 pub(super) fn table(endpoints: &[String], globals: &Globals) -> Result<NodeTable, Failure> {
     let table = leader_table(endpoints, globals.deadline())?;
     table.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
 }
 
-/// Plans or makes a change.
+/// Asks the cluster to make a change to the node table, or only to plan the change if `dry_run` is set.
 pub(super) fn ask(
     endpoints: &[String],
     globals: &Globals,
@@ -149,7 +157,8 @@ pub(super) fn row_of(table: &NodeTable, node: Incarnation) -> Result<NodeRow, Fa
     row.ok_or_else(|| node_refused(&NodeRefusal::NoSuchNode))
 }
 
-/// The row that a name means. Nodes that are gone count, too, so that a verb can be repeated.
+/// Finds the row of the node that the operator has named. Nodes that are gone are found too, so that a subcommand can
+/// be repeated.
 pub(super) fn find(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, Failure> {
     let found = match named {
         NamedNode::Number(node) => table.node(*node),
@@ -171,12 +180,13 @@ pub(super) fn find(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, Fail
     })
 }
 
-/// Does the data directory of a node answer at its address?
+/// Returns whether a process with this node's incarnation answers at the node's address.
 pub(super) fn is_running(node: &MapNode) -> bool {
     node_info(&node.address, PROBE_TIMEOUT).is_ok_and(|info| info.incarnation == node.incarnation)
 }
 
-/// Checks that what answers at an address, with the incarnation of a row, is that node and not a copy of its directory.
+/// Checks that the process at `address` is the node of `row`, and does not run on a stray copy of that node's data
+/// directory. `info` is the identity that the process has reported, and has the row's incarnation.
 pub(super) fn require_original(
     row: &NodeRow,
     address: &str,
@@ -191,7 +201,7 @@ pub(super) fn require_original(
             .remedy("start the node with its own data directory")
             .remedy("to use that machine as another node, format a new directory there"));
     }
-    // Under two names of one address, the same process answers.
+    // Compare boot ids (`life`), because two different addresses may lead to the same process.
     let is_duplicate = |there: NodeInfo| {
         there.incarnation == info.incarnation
             && there.life != info.life
@@ -206,10 +216,11 @@ pub(super) fn require_original(
     Ok(())
 }
 
-/// The groups that would need a recovery if a node never returned.
+/// Returns the groups that would need a forced recovery if `node` never returned.
 ///
 /// # Errors
-/// If no endpoint answers, or the node may have the only copy of acknowledged writes.
+/// Fails if no endpoint answers. Also fails if the node may have the only copy of acknowledged writes, unless `policy`
+/// accepts that loss.
 pub(super) fn require_no_loss(
     globals: &Globals,
     node: NodeId,
@@ -239,11 +250,11 @@ pub(super) fn require_no_loss(
     Ok(outages)
 }
 
-/// Who runs at an address.
+/// Fetches the identity of the node at `address`.
 pub(super) fn info_of(globals: &Globals, address: &str) -> Result<NodeInfo, Failure> {
     let (deadline, addresses) = (globals.deadline(), [address.to_owned()]);
     let attempt = || operator::ask_cluster(&addresses, &NodeInfoRequest, deadline);
-    // The name of a new host or pod may come after its node has started.
+    // The DNS name of a new host or pod may become resolvable only after its node has started.
     let info = retry(deadline, POLL_PAUSE, attempt, |it| {
         matches!(it, Err(OperatorError::NameNotResolved { .. }))
     });

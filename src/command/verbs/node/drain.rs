@@ -1,4 +1,5 @@
-//! `margay node drain` and `margay node undrain`: a node leads nothing for a while, for example before a reboot.
+//! `margay node drain` and `margay node undrain`: move the leadership of all groups off a node, for example before a
+//! reboot, and allow the node to lead again afterwards.
 
 use super::change::{Report, Target};
 use crate::cluster::node_tables::{POLL_PAUSE, row_name};
@@ -48,7 +49,8 @@ impl Drain {
     }
 }
 
-/// Waits until a node has handed over what it can. Returns the number of groups that it still leads.
+/// Waits until the node leads no group for which another active node that is up has a voter. Returns the number of
+/// groups that the node still leads then.
 fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Failure> {
     let mut left = 0;
     for () in attempts(globals.deadline(), POLL_PAUSE) {

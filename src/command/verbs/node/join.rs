@@ -1,9 +1,9 @@
-//! `margay node join`: adds a blank node to a cluster.
+//! `margay node join`: adds a blank node (a running node that belongs to no cluster) to a cluster.
 //!
 //! ```text
-//!   look    it is blank, and its binary can run all groups
-//!   admit   group 0 gives it the next number ──> the node writes down its cluster
-//!   wait    the cluster gives it a replica of group 0, and of the groups that lack one or can now grow
+//!   check   the node is blank, and its binary can run all groups
+//!   admit   group 0, the metadata group, assigns the next node number ──> the node stores its membership
+//!   wait    the node gets a replica of group 0, and of the groups that lack a replica or can now grow
 //! ```
 
 use super::change::{self, Report, wait_for_row};
@@ -94,7 +94,7 @@ impl Join {
             .map_err(|error| operator_failure(error, AddressSource::Positional))
     }
 
-    /// Checks that the node is blank, or that this is a repeat.
+    /// Checks that the node is blank, or that it was admitted by an earlier run of this command.
     fn require_blank_or_repeat(
         &self,
         map: &Map,
@@ -127,7 +127,8 @@ impl Join {
     }
 }
 
-/// Checks that the binary of a new node knows the rules in force, and has the machine of every keyspace.
+/// Checks that the binary of a new node supports the cluster's current version (the *rules* in force), and has the
+/// state machine of every keyspace.
 pub(super) fn require_compatible_binary(
     globals: &Globals,
     map: &Map,

@@ -1,4 +1,5 @@
-//! `margay node leave` for a node that runs, and `margay node remove` for a dead one.
+//! `margay node leave` and `margay node remove`: take a node out of its cluster. `leave` is for a running node, whose
+//! replicas are moved away first. `remove` is for a dead node.
 
 use super::change::{self, Report, Target, is_running, require_no_loss, wait_for_row};
 use crate::cluster::changes::{self, moves_text};
@@ -13,7 +14,7 @@ use margay_engine::codes::{Exit, Failure};
 use margay_wire::admin::{Cause, NodeChange, NodeRow, NodeState};
 use std::time::Duration;
 
-/// A leave spends at most this long on finding out whether its node has the last door or gateway.
+/// How long `leave` may spend on checking whether the node runs the cluster's last etcd proxy or JSON gateway.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Move all replicas off a node, and take it out of the cluster; its process then ends
@@ -48,7 +49,7 @@ pub(super) struct Remove {
 impl Leave {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let globals = &with_members(globals)?;
-        // The node is asked first, because its process may end as soon as it leaves.
+        // Query the nodes before the change, because the node's process may exit as soon as it leaves.
         let snapshot = ClusterSnapshot::of(
             &globals.addresses(),
             globals.deadline().at_most(SNAPSHOT_TIMEOUT),
@@ -115,7 +116,8 @@ impl Remove {
         Ok(Exit::Done)
     }
 
-    /// Checks that a node is dead, and that no group waits for it to come back.
+    /// Checks that a node is dead, and that no group needs it for a quorum or for acknowledged writes. `--lose-writes`
+    /// overrides the check of the groups.
     fn require_removable(
         &self,
         console: &Console,
@@ -123,7 +125,8 @@ impl Remove {
         row: &NodeRow,
     ) -> Result<(), Failure> {
         let failure = refused::node(row_name(row));
-        // One that cannot finish its join cannot leave, either. If the cluster hears it, the removal is refused.
+        // A joining node may be running, because a node that cannot finish its join cannot use `leave` either. The
+        // cluster still refuses the removal if it hears from the node.
         if row.state != NodeState::Joining && is_running(&row.into()) {
             return Err(failure
                 .because("it runs, and has its data")

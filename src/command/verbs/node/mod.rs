@@ -1,4 +1,4 @@
-//! `margay node`: the nodes of a cluster.
+//! `margay node`: dispatches the subcommands that manage the nodes of a cluster, and implements `margay node list`.
 
 mod addresses;
 mod change;
@@ -47,29 +47,29 @@ enum Verb {
 #[derive(Args, Debug)]
 struct List {}
 
-/// The nodes, for programs.
+/// The JSON output of `node list`.
 #[derive(Serialize)]
 struct Report {
     cluster: String,
     nodes: Vec<ReportNode>,
-    /// The nodes that a recovery gave up, until they are replaced or removed.
+    /// The nodes that a forced recovery has declared lost, and that have not been replaced or removed yet.
     given_up: Vec<u16>,
 }
 
-/// A node, with its problems.
+/// A node in the list, with its health problems.
 #[derive(Serialize)]
 struct ReportNode {
     #[serde(flatten)]
     node: NodeOverview,
-    /// Empty if it has none.
+    /// The node's failure zone, such as a rack. Empty if the node has no zone.
     zone: String,
-    /// `joining`, `active`, `draining` or `leaving`.
+    /// The node's membership state: `joining`, `active`, `draining` or `leaving`.
     life: String,
     reasons: Vec<Reason>,
 }
 
 impl Node {
-    /// Does the verb go by the endpoints?
+    /// Returns whether the subcommand contacts the nodes of `--endpoints`.
     pub(super) const fn asks_endpoints(&self) -> bool {
         !matches!(&self.verb, Verb::Move(moved) if !moved.asks_endpoints())
     }
@@ -176,7 +176,8 @@ fn row(listed: &ReportNode) -> Vec<String> {
     ]
 }
 
-/// Why a node does not answer, or the codes of its problems. `margay health` has their texts.
+/// Formats the REASONS cell of a node. A single health problem is shown with its text. Several problems are shown only
+/// by their codes, whose texts `margay health` prints.
 fn reasons(reasons: &[Reason]) -> String {
     if let [only] = reasons {
         return format!("M{} {}", only.code, only.text);

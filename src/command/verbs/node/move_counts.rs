@@ -1,6 +1,11 @@
-//! The last step of `margay node move`: the directory that a node was copied from must never be that node again.
+//! Runs the last step of `margay node move`, which makes the cluster reject the old data directory of a moved node.
 //!
-//! The moved directory takes the count of its row first. Only then do the others learn it, or they would refuse it.
+//! A node may have been moved by copying its directory. The original has the same identity, and must never act as that
+//! node again. The two are distinguished by a *move count*, which the node's row in the cluster's node table raises
+//! with each move. Only the process at the new address adopts the new count, and nodes that know the count reject a
+//! directory with a lower one.
+//!
+//! The moved node must adopt the count before the other nodes learn it. Otherwise they would reject the moved node too.
 
 use super::change::info_of;
 use crate::cluster::{
@@ -16,16 +21,19 @@ use margay_wire::admin::{ConfirmedMove, MovesConfirm, NodeRow, NodeTable, Status
 use std::slice::from_ref;
 use std::time::Duration;
 
-/// How long a node that did not move may take to learn the counts. It may be down.
+/// How long to wait for a node to store the new counts, or for a moved node to find a leader. The node may be down.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the other shards of a moved node may take to ask their members, once group 0 has.
+/// How much longer the other shards (threads) of a moved node may need to contact their groups, after its replica of
+/// group 0 (the metadata group) has found a leader.
 const ROLLBACK_CHECK_DELAY: Duration = Duration::from_millis(500);
 
-/// Has the moves that `table` has for these nodes confirmed.
+/// Confirms the moves of the nodes in `found`: sends the move counts from `table` first to each moved node, and then to
+/// all members.
 ///
 /// # Errors
-/// If a moved node does not answer, or the nodes that lack the count are a quorum together with an old directory.
+/// Fails if a moved node does not answer, or if a group needs data that only an old directory has. Also fails if the
+/// nodes that have not received the counts could form a quorum together with an old directory.
 pub(super) fn confirm(
     policy: LossPolicy<'_>,
     globals: &Globals,
@@ -71,10 +79,11 @@ pub(super) fn confirm(
     }
 }
 
-/// Checks that no group needs the directory that one of these nodes was copied from. The rows have the new addresses.
+/// Checks that no group needs data that is only in the old directory of a moved node. The rows in `copies` must have
+/// the new addresses.
 ///
 /// # Errors
-/// Lists the groups that do.
+/// Fails with a list of the groups that need such data, unless `policy` accepts the loss.
 pub(super) fn require_intact_copies(
     policy: LossPolicy<'_>,
     globals: &Globals,
@@ -95,7 +104,8 @@ pub(super) fn require_intact_copies(
             format!("the old directory of node {}", row.node),
         );
         policy.check(&what, lost.known.into_iter())?;
-        // Every move of a node that is alone in a group looks like this, so it cannot be refused.
+        // For these groups, no other node can verify that the copy is complete. That is true of every move of a group's
+        // only member, so it must be a warning and not a refusal.
         let warning = LossPolicy {
             is_accepted: true,
             ..policy
@@ -107,7 +117,8 @@ pub(super) fn require_intact_copies(
     })
 }
 
-/// A copy learns that it is older than its node as soon as it meets the others.
+/// Gives the moved node at `address` time to detect that its directory is an outdated copy. The node detects that as
+/// soon as it reaches the other members of its groups.
 fn await_rollback_check(address: &str) {
     let request = StatusRequest {
         from_group: GroupId::SYSTEM,
@@ -123,7 +134,8 @@ fn await_rollback_check(address: &str) {
     std::thread::sleep(ROLLBACK_CHECK_DELAY);
 }
 
-/// `None` if the node cannot count moves.
+/// Makes the moved node itself adopt the move count of `row`. Returns `None` if the node's version or the cluster's
+/// version does not support move counts.
 fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>, Failure> {
     let confirmed = ConfirmedMove::new(
         row.incarnation,
@@ -148,6 +160,8 @@ fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>
         .remedy("repeat this command before an old data directory can start"))
 }
 
+/// Checks that the `unnotified` nodes, which do not know the new counts, could not form a quorum of any group together
+/// with one old directory.
 fn require_no_stale_quorum(
     globals: &Globals,
     moved: &[NodeRow],

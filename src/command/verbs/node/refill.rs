@@ -1,7 +1,8 @@
-//! Gives a node that has taken the place of a lost one a new replica of each of its groups.
+//! Gives a node that has replaced a lost node a new replica of each group of the lost node.
 //!
-//! Group 0 goes first, because the node learns the rest from it. The others go several at once. A group that is lost
-//! or stuck holds up no other, and is named at the end. One that is deleted meanwhile is passed over.
+//! Group 0 (the metadata group) is handled first, because the node learns about the other groups from it. The other
+//! groups are handled several at a time. A group that is lost or stuck does not block the others, and is reported at
+//! the end. A group that is deleted in the meantime is skipped.
 
 use crate::cluster::{
     AddressSource, LeaderError, ReplaceTarget, ReplaceTimeouts, ask_pooled, node_name,
@@ -18,44 +19,44 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-/// Most groups that are asked or filled at the same time.
+/// The maximum number of groups that are queried or refilled concurrently.
 const GROUPS_AT_ONCE_MAX: usize = 16;
 
-/// How long a group may wait for the birth of its new replica before it makes room for the next.
+/// How long to wait for the node to create a group's new replica, before giving up and moving on to the next group.
 const CREATION_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The same for group 0, whose replica waits behind no other.
+/// How long to wait for the node to create its replica of group 0, which is not queued behind other replicas.
 const SYSTEM_CREATION_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Most groups in trouble that are named with their reason. The others are only counted.
+/// The maximum number of failed groups that are listed with their reason. Further failed groups are only counted.
 const FAILURES_NAMED_MAX: usize = 8;
 
-/// The groups of a node, and which of them still need a new replica.
+/// Tracks which groups of a replaced node still need a new replica.
 pub(super) struct Refill<'a> {
     globals: &'a Globals,
     map: Map,
     node: NodeId,
     /// The address of the new node.
     address: &'a str,
-    /// The groups that can get a new replica, each with the one that is lost.
+    /// The groups that need a new replica and can get one, each with the number of the lost replica.
     left: Vec<(GroupId, ReplicaNumber)>,
-    /// The groups that cannot get one, as of the last look.
+    /// The groups that could not get a new replica at the last check, each with the reason.
     unfit: BTreeMap<GroupId, Failure>,
-    /// The groups that were tried in vain. They are not tried again.
+    /// The groups in which the replacement has failed. They are not tried again.
     failed: BTreeMap<GroupId, Failure>,
 }
 
-/// What the work on one group reports.
+/// A progress message or a final result, sent by the thread that works on one group.
 enum GroupEvent<T> {
     Step(String),
     End(GroupId, Result<T, LeaderError>),
 }
 
 impl<'a> Refill<'a> {
-    /// Finds the replicas that the new node lacks. Changes nothing.
+    /// Finds the replicas that the new node lacks, without changing anything.
     ///
     /// # Errors
-    /// Why group 0 cannot get a new replica. Without it, nothing else can be done.
+    /// Fails if group 0 cannot get a new replica, because no other group can be refilled without that replica.
     pub(super) fn plan(
         globals: &'a Globals,
         map: &Map,
@@ -75,26 +76,27 @@ impl<'a> Refill<'a> {
         Ok(refill)
     }
 
-    /// The number of groups with a replica on the node.
+    /// Returns the number of groups that have the node as a member.
     pub(super) fn group_count(&self) -> usize {
         self.groups().count()
     }
 
-    /// The number of these that can get a new one, and have none yet.
+    /// Returns the number of groups that still need a new replica and can get one.
     pub(super) fn left_count(&self) -> usize {
         self.left.len()
     }
 
-    /// Replaces all replicas that can be replaced.
+    /// Replaces all replicas that can be replaced. The failures of groups other than group 0 are recorded for
+    /// `require_no_failures`.
     ///
     /// # Errors
-    /// Why group 0 got no new replica.
+    /// Fails if group 0 gets no new replica, or if the cluster map cannot be read.
     pub(super) fn run(&mut self, console: &Console) -> Result<(), Failure> {
         let timeouts = ReplaceTimeouts {
             overall: Deadline::after(self.globals.timeout.unwrap_or(Duration::MAX)),
             creation: self.globals.timeout.unwrap_or(CREATION_TIMEOUT),
         };
-        // Groups may be created or deleted meanwhile, and the new node may lose power.
+        // Check again after each round: groups may have been created or deleted, and the new node may have lost power.
         while !self.left.is_empty() {
             self.map = read_map(self.globals)?;
             self.failed.extend(self.fill(console, timeouts)?);
@@ -104,10 +106,11 @@ impl<'a> Refill<'a> {
         Ok(())
     }
 
-    /// Demands that no group stays without its replica.
+    /// Checks that no group is left without its new replica, either because the replacement has failed or because it
+    /// cannot begin.
     ///
     /// # Errors
-    /// The groups that do, each with its reason.
+    /// Fails with the number of such groups, and with the reasons of the first few.
     pub(super) fn require_no_failures(&self, is_dry_run: bool) -> Result<(), Failure> {
         let failures: BTreeMap<_, _> = self.unfit.iter().chain(&self.failed).collect();
         if failures.is_empty() {
@@ -173,10 +176,11 @@ impl<'a> Refill<'a> {
         Ok(())
     }
 
-    /// The replica of a group that the new node should have, and has not.
+    /// Returns the replica of `group` that has to be replaced, because the group expects it on the new node but the
+    /// node does not have it. Returns `None` if nothing is to be replaced.
     fn lost_replica(&self, group: GroupId) -> Result<Option<ReplicaNumber>, LeaderError> {
         let target = self.target(group);
-        // No replica has the number 0, so this only asks which one votes.
+        // No replica has the number 0, so this request only asks which replica of the node is the voter.
         let mut seen = target.plan(Some(ReplicaNumber::default()))?;
         if let Replacement::Done { replica } = seen
             && !self.has(group, replica).map_err(LeaderError::Failed)?
@@ -189,7 +193,7 @@ impl<'a> Refill<'a> {
         })
     }
 
-    /// Does the new node have this replica of a group?
+    /// Returns whether the new node has the given replica of `group`.
     fn has(&self, group: GroupId, replica: ReplicaNumber) -> Result<bool, Failure> {
         let request = StatusRequest {
             from_group: group,
@@ -203,7 +207,8 @@ impl<'a> Refill<'a> {
         Ok(groups.any(|known| (known.group, known.replica) == (group, replica)))
     }
 
-    /// Returns the groups that got no new replica.
+    /// Replaces the replicas in `left`, beginning with that of group 0. Returns the groups that got no new replica,
+    /// each with the reason.
     fn fill(
         &self,
         console: &Console,
@@ -249,7 +254,7 @@ impl<'a> Refill<'a> {
     }
 }
 
-/// Works on some groups at a time until all have had their turn. `on_event` runs on this thread.
+/// Runs `work` for each group, on up to `GROUPS_AT_ONCE_MAX` threads. `on_event` runs on the calling thread.
 fn each_group<W: Sync, T: Send>(
     groups: &[(GroupId, W)],
     work: impl Fn(GroupId, &W, &dyn Fn(&str)) -> Result<T, LeaderError> + Sync,
@@ -261,7 +266,7 @@ fn each_group<W: Sync, T: Send>(
         for _ in 0..groups.len().min(GROUPS_AT_ONCE_MAX) {
             let sender = sender.clone();
             scope.spawn(move || {
-                // The receiver outlives all senders.
+                // Sending cannot fail, because the receiver outlives all senders.
                 let on_step = |step: &str| drop(sender.send(GroupEvent::Step(step.to_owned())));
                 while let Some((group, with)) = groups.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let _ = sender.send(GroupEvent::End(*group, work(*group, with, &on_step)));

@@ -1,13 +1,15 @@
-//! `margay node replace`: puts a blank node in the place of one whose data is lost.
+//! `margay node replace`: gives the number and the replicas of a node whose data is lost to a blank node (a running
+//! node that belongs to no cluster).
 //!
 //! ```text
-//!   look      the lost node does not run, the new one is blank, and group 0 can do without the lost one
-//!   change    group 0: the new data directory is this node ──> the new node: it belongs to the cluster
-//!   fill      each group, beginning with group 0, gets a new replica there. The cluster does that by itself;
-//!             before rules 6, `refill` does
+//!   check    the lost node is not running, the new node is blank, and group 0 (the metadata group) can work
+//!            without the lost node
+//!   change   group 0 assigns the node number to the new data directory ──> the new node stores its membership
+//!   fill     each group, beginning with group 0, gets a new replica on the new node. From cluster version
+//!            (rules) 6 on, the cluster drives this step itself. In older clusters, `refill` drives it.
 //! ```
 //!
-//! Each step can be repeated, so the command continues where it ended.
+//! Each step can be repeated, so a repeated command continues where the previous run stopped.
 
 use super::change::{info_of, is_running, require_no_loss, require_original};
 use super::join::require_compatible_binary;
@@ -56,15 +58,15 @@ pub(super) struct Replace {
     change_options: ChangeOptions,
 }
 
-/// The replacement, for programs.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Report {
     node: u16,
     old_address: String,
     new_address: String,
-    /// Number of groups with a replica on the node.
+    /// The number of groups that have the node as a member.
     groups: usize,
-    /// Number of these that still need a new one.
+    /// The number of the node's groups that still need a new replica.
     left: usize,
 }
 
@@ -84,7 +86,7 @@ impl Replace {
         if is_driven {
             require_compatible_binary(globals, &map, &address)?;
         }
-        // The old node may only be away, and have what these groups need.
+        // The old node may be only temporarily unreachable, and may have data or votes that its groups need.
         let is_member = map.node(old.node).is_some() && old.incarnation != new.incarnation;
         if is_member && self.change_options.dry_run {
             self.require_disconnected(globals, old)?;
@@ -110,7 +112,8 @@ impl Replace {
         }
         let is_waited_for =
             !(self.change_options.dry_run || is_driven && self.change_options.no_wait);
-        // A change with a group that is lost never ends, so then the groups are watched one by one.
+        // The cluster's own replacement never finishes if one of the groups is lost. So wait for it only if no group
+        // has a known failure. Otherwise, `refill.run` follows the groups individually.
         if is_waited_for && is_driven && refill.require_no_failures(false).is_ok() {
             changes::wait(console, globals, &[Cause::Replace(old.node), Cause::Refill])?;
             refill = Refill::plan(globals, &read_map(globals)?, old.node, &address)?;
@@ -132,7 +135,8 @@ impl Replace {
         Ok(Exit::Done)
     }
 
-    /// When the command is repeated with the old address, the new node has its place already.
+    /// Finds the lost node in `map`. If the command is repeated with the old address, the map may no longer have that
+    /// address. In that case, returns the new node, which has already replaced the lost node.
     fn lost_node<'a>(&self, map: &'a Map, new: &NodeInfo) -> Result<&'a MapNode, Failure> {
         let is_address = matches!(self.old, NamedNode::Address(_));
         let is_new = |node: &&MapNode| is_address && node.incarnation == new.incarnation;
@@ -140,7 +144,7 @@ impl Replace {
         named.or_else(|unknown| map.nodes.iter().find(is_new).ok_or(unknown))
     }
 
-    /// Checks that the lost node does not run, and that the new one is blank or has its place already.
+    /// Checks that the lost node is not running, and that the new node is blank or has already replaced the lost node.
     fn require_replaceable(&self, map: &Map, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
         let is_placed = old.incarnation == new.incarnation;
         match &new.formation {
@@ -168,7 +172,10 @@ impl Replace {
         Ok(())
     }
 
-    /// Checks that the new node is not the old one at another address. Only the address of a successor is corrected.
+    /// Checks that the new node is not simply the old node at another address, which needs `node move` instead.
+    ///
+    /// The exception is a node that was admitted after the cluster was formed, for example by an earlier run of this
+    /// command. For such a node, the command corrects the address.
     fn reject_moved_node(
         &self,
         table: Option<&NodeTable>,
@@ -191,7 +198,8 @@ impl Replace {
             .remedy(format!("margay node move {} {}", old.node, self.new)))
     }
 
-    /// Checks for a preview what the cluster checks for the change: the old node may be silent only to this host.
+    /// Checks that no other node still hears from the old node, which may be unreachable only from this host. A dry run
+    /// needs this check. In a real run, the cluster makes it.
     fn require_disconnected(&self, globals: &Globals, old: &MapNode) -> Result<(), Failure> {
         let poll = || ClusterSnapshot::ask(globals).map(|it| it.is_heard(old.node));
         match retry(globals.deadline(), POLL_PAUSE, poll, |it| {
@@ -202,9 +210,10 @@ impl Replace {
         }
     }
 
-    /// Gives the new node its place in the cluster.
+    /// Assigns the old node's number to the new node in group 0, and then makes the new node join the cluster.
     fn change(&self, globals: &Globals, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
-        // An address that leads to the node stays, however the new one is spelled.
+        // If the stored address already leads to the new node, keep it, even if the operator has spelled the address
+        // differently.
         let is_there = old.incarnation == new.incarnation && is_running(old);
         let address = match is_there {
             true => old.address.clone(),
@@ -221,12 +230,13 @@ impl Replace {
             },
         };
         let attempt = || Cluster::of(globals).ask(&replace);
-        // The connections to a machine that has just failed take some seconds to end.
+        // Retry, because the cluster's connections to a host that has just failed take some seconds to close.
         let replaced = retry(globals.deadline(), POLL_PAUSE, attempt, |it| {
             matches!(it, Ok(NodeReplaced::Connected))
         })?;
         if is_there && matches!(replaced, NodeReplaced::OtherCluster { .. }) {
-            // A founder that has lost its logs is a member, and lacks only its replicas.
+            // This is one of the cluster's initial nodes, and it has lost its logs. It is still a member, and lacks
+            // only its replicas.
             return Ok(());
         }
         let NodeReplaced::InForce(welcome) = replaced else {
@@ -268,7 +278,7 @@ impl Replace {
     }
 }
 
-/// Adds what the cluster says that the replacement waits for.
+/// Adds to `failure` the reason why the replacement is stuck, if the cluster reports one.
 fn with_obstacle(globals: &Globals, old: &MapNode, failure: Failure) -> Failure {
     let changes = changes::list(globals).unwrap_or_default();
     let replacement = changes
@@ -280,7 +290,8 @@ fn with_obstacle(globals: &Globals, old: &MapNode, failure: Failure) -> Failure 
     }
 }
 
-/// The table of the first endpoint that has one. Unlike that of the leader, it needs no quorum.
+/// Fetches the node table from the first endpoint of this cluster that has a copy. Unlike reading the table from the
+/// leader, this needs no quorum.
 fn any_table(globals: &Globals, map: &Map) -> Option<NodeTable> {
     let endpoints = globals.addresses();
     let mut known = endpoints.iter().filter_map(|address| {
@@ -289,7 +300,8 @@ fn any_table(globals: &Globals, map: &Map) -> Option<NodeTable> {
     Some(known.find(|known| known.cluster == map.cluster)?.table)
 }
 
-/// The map with the nodes that a recovery gave up: their numbers can still be taken.
+/// Adds to `map` the nodes that a forced recovery has declared lost, because their numbers can still be given to a
+/// replacement.
 fn with_given_up(mut map: Map, table: Option<&NodeTable>) -> Map {
     let rows = table.iter().flat_map(|table| &table.rows);
     for row in rows.filter(|row| row.has_number()) {

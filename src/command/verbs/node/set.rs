@@ -1,4 +1,4 @@
-//! `margay node set`: puts a node in a zone.
+//! `margay node set`: assigns a node to a zone, which is a set of nodes that may fail together.
 
 use super::change::{Report, Target};
 use crate::terminal::{Console, Globals, Outcome};

@@ -1,14 +1,17 @@
-//! `margay node stop-check`: whether every group goes on if some nodes stop now. For scripts that reboot hosts.
+//! `margay node stop-check`: checks whether every group stays available if the given nodes stop now. It is meant for
+//! scripts that reboot hosts.
 //!
 //! ```text
-//!   exit 0    each group with a voter on these nodes keeps a quorum of voters that are up to date and can store
-//!   exit 10   some do not, or one of the nodes has data only in its memory: each cause is a line
+//!   exit 0    each group with a voter on these nodes keeps a quorum of up-to-date voters that can store entries
+//!   exit 10   some group does not, or one of the nodes has data only in its memory; each cause is printed
 //! ```
 //!
-//! Under load, a voter nearly always lacks the newest entries. So it is up to date if it has, at a second look, what
-//! was committed at the first. Other draining nodes count as stopped: their operators may have been told yes already.
+//! Under load, a voter nearly always lacks the newest entries. So the command takes up to two samples of the cluster's
+//! state. A voter counts as up to date if, in the last sample, it has the entries that were committed in the first.
+//! Other draining nodes count as stopped, because their operators may already have passed this check.
 //!
-//! Stopping the last door or gateway that serves loses no data, but shuts its clients out. That is a warning.
+//! Stopping the last working etcd proxy (*door*) or JSON gateway loses no data, but cuts off its clients. That only
+//! causes a warning.
 
 use crate::cluster::services::{last_child_warning, last_serving_children};
 use crate::cluster::{
@@ -23,10 +26,10 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The time between the two looks.
+/// The time between the two samples.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
 
-/// A voter that its leader has not heard for this long does not count, even if its node answers here.
+/// A voter is not counted if its leader has not heard from it for this long, even if its node answers this command.
 const SILENT_MS: u64 = 1_000;
 
 /// Say whether nodes can be stopped now (exit 0), or which groups would stop (exit 10)
@@ -37,20 +40,21 @@ pub(super) struct StopCheck {
     nodes: Vec<NamedNode>,
 }
 
-/// The verdict, for programs.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Report {
     safe: bool,
     nodes: Vec<u16>,
     /// Other nodes that are draining, and count as stopped.
     draining: Vec<u16>,
-    /// The groups that would stop.
+    /// The groups that would lose their quorum.
     groups: Vec<StoppingGroup>,
-    /// The groups with lost kept entries whose machines still run on these nodes.
+    /// The groups whose state machine is running on one of the given nodes, but could not be rebuilt after a restart.
+    /// Such a group has lost *kept entries*, which are log entries that are part of the machine's state.
     unrebuildable: Vec<u32>,
-    /// Those of the nodes that are writing damaged or deleted segments again.
+    /// The given nodes that are rewriting damaged or deleted log segments.
     rewriting: Vec<u16>,
-    /// `etcd` if no other node has a door that serves, and `gateway` likewise.
+    /// The services that no other node would still provide: `etcd` for the door, and `gateway` for the gateway.
     last_serving: Vec<String>,
 }
 
@@ -60,9 +64,10 @@ struct StoppingGroup {
     group: u32,
     keyspace: String,
     needed: usize,
-    /// The other nodes whose voters are up to date, and can store entries.
+    /// The remaining nodes whose voters are up to date and can store entries.
     left: Vec<u16>,
-    /// The other nodes whose voters are not, cannot, or are cut off from these.
+    /// The remaining nodes whose voters are not up to date, cannot store entries, or are cut off from the nodes in
+    /// `left`.
     lacking: Vec<u16>,
 }
 
@@ -81,7 +86,8 @@ impl StopCheck {
             .map(|(node, _)| (node.node, first.contact_address(node)));
         let logs = logs_of(up, globals.deadline());
         let mut groups = stopping([&first, &first], &logs, &nodes, &commits);
-        // A node of an older version does not remember that its log was full.
+        // Take a second sample if a voter was not ready, or if a node sent no report about its logs. A node of an older
+        // version does not remember that its log was recently full.
         if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {
             std::thread::sleep(SAMPLE_PAUSE);
             groups = stopping([&first, &sample()?], &logs, &nodes, &commits);
@@ -126,6 +132,7 @@ fn draining(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<NodeId> {
         .collect()
 }
 
+/// Returns the groups that would lack a quorum without `nodes`. `commits` has the commit indexes of the first sample.
 fn stopping(
     [first, snapshot]: [&ClusterSnapshot; 2],
     logs: &BTreeMap<NodeId, LogsReport>,
@@ -154,7 +161,10 @@ fn stopping(
     outages.into_iter().map(stopping).collect()
 }
 
-/// A member that runs may not know yet that its own copy of a lost entry is damaged, so the word of any member counts.
+/// Returns the groups that have lost kept entries, and whose state machine is still running on one of `nodes`.
+///
+/// A loss that any member reports counts, because a running member may not have noticed yet that its own copy of the
+/// entry is damaged too.
 fn unrebuildable(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u32> {
     let runs_there = |it: &MemberOverview<'_>| {
         nodes.contains(&it.node) && it.status.is_some_and(|own| own.stopped.is_none())
@@ -181,7 +191,8 @@ fn rewriting(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u16> {
         .collect()
 }
 
-/// Does its node report this of the replica? One that is being rebuilt is reported as behind.
+/// Returns whether the member's node reports the health problem `code` for the member's replica. A replica whose state
+/// machine is being rebuilt is reported as `MemberBehind`.
 fn reports(snapshot: &ClusterSnapshot, member: &MemberOverview<'_>, code: Code) -> bool {
     let mut reasons = snapshot
         .status(member.node)
@@ -203,9 +214,12 @@ fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
     })
 }
 
-/// A voter of a group at rest stays up to date even if it cannot take another entry. From the soft mark on, a leader
-/// does not count on it for commands. A log on a full disk has room for a moment whenever it reuses a segment, so both
-/// looks count.
+/// Returns whether a voter cannot be relied on to store more entries: its log is nearly full, its disk hangs or is
+/// damaged, or its node is stopping.
+///
+/// This check is needed because a voter of an idle group stays up to date even if it could not store another entry. A
+/// log counts as full from its soft limit on, at which the leader stops counting on the voter for commands. A log on a
+/// full disk briefly has free space whenever it reuses a segment, so the caller checks both samples.
 fn cannot_store(snapshot: &ClusterSnapshot, voter: &MemberOverview<'_>) -> bool {
     let (Some(status), Some(own)) = (snapshot.status(voter.node), voter.status) else {
         return false;

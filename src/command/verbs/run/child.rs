@@ -1,4 +1,7 @@
-//! The process of a door or a gateway that a node runs. It is started again whenever it ends, and ends with the node.
+//! Supervises a child process of a node, which is either an etcd proxy (*door*) or a JSON gateway.
+//!
+//! The process is restarted whenever it exits, and is stopped together with the node. It sends heartbeats to the node,
+//! so that the node can report a child that hangs.
 
 use super::wait_logger::{WaitLogger, in_one_line};
 use crate::local::heartbeat::HeartbeatReceiver;
@@ -13,16 +16,20 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 const POLL_PAUSE: Duration = Duration::from_millis(100);
-/// A child hangs after five seconds without a beat. Counting looks leaves out a pause of the whole host.
+/// The number of polls without a heartbeat after which a child counts as hung, which takes five seconds. Polls are
+/// counted instead of elapsed time, so that a pause of the whole host is not mistaken for a hang.
 const SILENT_POLLS_MAX: u32 = 50;
-/// The command line of a child is checked once in this many looks, which is once a second.
+/// The number of polls between two checks of whether the child's command line is outdated. That is one check per
+/// second.
 const OUTDATED_CHECK_POLLS: u64 = 10;
-/// The pause before a start doubles up to the longest, and begins anew after a life of that length.
+/// The shortest delay before a restart. The delay doubles with each exit, up to `PAUSE_MAX`. It returns to this value
+/// once a process has run for `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
-/// A door gives its calls three seconds.
+/// How long a child may take to exit after SIGTERM. A door gives its in-flight calls three seconds to finish.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Out of memory, the kernel should take the child first. The unit of a node has -900.
+/// How much the child's `oom_score_adj` is raised, so that the kernel kills the child before the node when memory runs
+/// out. The node's systemd unit sets -900.
 const OOM_SCORE_ABOVE: i32 = 900;
 const OOM_SCORE_MAX: i32 = 1_000;
 const STARTING: &str = "is starting";
@@ -39,15 +46,19 @@ struct State {
 }
 
 impl Child {
-    /// From now on, the node is healthy only while this child serves.
+    /// Creates the supervisor for the subcommand `verb`, without starting a process. From now on, the node reports
+    /// itself as healthy only while this child is serving.
     pub(super) fn new(verb: &str) -> Self {
         report_outage(verb, STARTING);
         let (verb, state) = (verb.to_owned(), Mutex::default());
         Self { verb, state }
     }
 
-    /// Runs for ever, because the process ends with this thread. `words` gives its command line when it can start. The
-    /// process is restarted when `is_outdated` says so of that command line.
+    /// Starts the process, and restarts it whenever it exits. Never returns, because the kernel ends the process when
+    /// the thread that started it ends.
+    ///
+    /// `words` returns the command line, or `None` or an error while the process cannot start yet. The process is also
+    /// restarted when `is_outdated` returns true for its command line.
     pub(super) fn supervise(
         &self,
         mut words: impl FnMut() -> Result<Option<Vec<String>>, Failure>,
@@ -87,7 +98,7 @@ impl Child {
         }
     }
 
-    /// Returns how the process has ended, or `None` if it is being stopped.
+    /// Runs the process once. Returns a description of its exit status, or `None` if `stop_all` is stopping it.
     fn run(&self, words: &[String], is_outdated: impl Fn() -> bool) -> io::Result<Option<String>> {
         let mut command = own_program(&Vec::from_iter(words.iter().map(String::as_str)))?;
         let heartbeat = HeartbeatReceiver::of(command.stdout(Stdio::null()))?;
@@ -123,12 +134,14 @@ impl Child {
                 "`margay {}` is restarted, because this node has a new address",
                 self.verb
             );
-            // It may have ended by itself.
+            // Ignore errors, because the process may already have exited.
             let _ = kill_process(Pid::from_child(process), Signal::TERM);
         }
     }
 
-    /// Takes and returns the looks since the last beat, which are `None` while the child starts or hangs.
+    /// Checks for a heartbeat, and reports the child's status or a hang. `silent_polls` is the number of polls since
+    /// the last heartbeat, and the new number is returned. It is `None` before the first heartbeat, and after a hang
+    /// has been reported.
     fn poll_heartbeat(
         &self,
         heartbeat: &HeartbeatReceiver,
@@ -155,7 +168,8 @@ impl Child {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks all to stop, and waits for them. None starts again.
+    /// Sends SIGTERM to all children, waits for them, and kills those that exceed `STOP_TIMEOUT`. No child is restarted
+    /// afterwards.
     pub(super) fn stop_all(children: &[Self]) {
         let mut states = Vec::from_iter(children.iter().map(Self::state));
         for child in children {
@@ -167,7 +181,7 @@ impl Child {
             processes.extend(state.process.take());
         }
         for process in &processes {
-            // It may have ended by itself.
+            // Ignore errors, because the process may already have exited.
             let _ = kill_process(Pid::from_child(process), Signal::TERM);
         }
         let deadline = Deadline::after(STOP_TIMEOUT);
@@ -184,7 +198,8 @@ fn report_outage(verb: &str, outage: &str) {
     report_child(verb, report);
 }
 
-/// Any process may raise a score. If the kernel refuses it, the child keeps that of the node.
+/// Makes the kernel's out-of-memory killer prefer `process` to the node. Raising the score needs no privileges. If the
+/// kernel refuses nevertheless, the child keeps the node's score.
 fn raise_oom_score(process: u32) {
     let path = format!("/proc/{process}/oom_score_adj");
     if let Ok(Ok(score)) = fs::read_to_string(&path).map(|it| it.trim().parse::<i32>()) {

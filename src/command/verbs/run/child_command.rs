@@ -1,4 +1,8 @@
-//! The command line of a door or a gateway that a node runs: its options, and what comes from the node.
+//! Builds and checks the command line of a node's child process, which is either an etcd proxy (*door*) or a JSON
+//! gateway.
+//!
+//! The command line combines the operator's options from `etcd.options` or `gateway.options` with options that are
+//! derived from the node, such as its address and its certificates.
 
 use crate::local::door::{Admission, PROCESS_BYTES};
 use crate::local::identity::Membership;
@@ -12,7 +16,7 @@ use margay_node::config::{DoorConfig, HttpTls, SecurityConfig, SecurityMode};
 use margay_tls::{Credentials, Files, Usage};
 use std::fmt::Display;
 
-/// The node gives these.
+/// The options that the node supplies, and that the operator therefore must not give.
 const RESERVED: [&str; 7] = [
     "--listen",
     "--endpoints",
@@ -32,23 +36,26 @@ struct ParsedArguments<V: Args> {
     verb: V,
 }
 
-/// A child process of a node, but for the words that only a member knows.
+/// The command line of a child process, without the arguments that are known only once the node is a member of a
+/// cluster.
 #[derive(Clone)]
 pub(super) struct ChildCommand {
-    /// It begins with the verb.
+    /// The arguments, beginning with the subcommand.
     words: Vec<String>,
     security: Option<SecurityConfig>,
-    /// What its process may use.
+    /// The memory that the child process may use in total.
     pub(super) memory_bytes: u64,
-    /// The keyspace and the URL of a door. A gateway has neither.
+    /// The keyspace and the URL of a door, or `None` for a gateway.
     pub(super) etcd: Option<(String, String)>,
 }
 
 impl ChildCommand {
-    /// `setting` is that of its addresses. It gets `share_bytes` of memory, unless its options say otherwise.
+    /// Builds the command line. `setting` is the name of the setting with the child's addresses: `etcd.listen` or
+    /// `gateway.listen`. The child's memory budget is derived from `share_bytes`, unless its options include
+    /// `--memory-budget`.
     ///
     /// # Errors
-    /// Its process would refuse its options. The files that they name are not read yet.
+    /// Fails if the child process would refuse its options. The files that the options name are not read yet.
     pub(super) fn new(
         (setting, door): (&str, &DoorConfig),
         security: Option<&SecurityConfig>,
@@ -93,11 +100,14 @@ impl ChildCommand {
         &self.words[0]
     }
 
-    /// Reads the certificates, and returns this line with `--caller-roles` if they call for it. The files may change
-    /// while the node runs, so this is done before each start of the process.
+    /// Reads the certificates, and returns this command line with `--caller-roles` added if they require it. That
+    /// option limits each caller to its own roles, instead of giving it all rights of the child.
+    ///
+    /// The files may change while the node runs, so this is done before each start of the process.
     ///
     /// # Errors
-    /// `CertificateUnfit` if a file cannot be used. Or the process would give the rights of the node to its callers.
+    /// Returns `CertificateUnfit` if a file cannot be used. Also fails if the process would give the node's rights to
+    /// its callers.
     pub(super) fn with_certificates(&self) -> Result<Self, Failure> {
         let mut command = self.clone();
         let (globals, admission) = self.admission()?;
@@ -114,10 +124,10 @@ impl ChildCommand {
         Ok(command)
     }
 
-    /// Returns all words of the process, as a child of this member.
+    /// Returns the complete command line, including the arguments that connect the child to its node.
     ///
     /// # Errors
-    /// See [`Self::with_certificates`].
+    /// Fails like [`Self::with_certificates`].
     pub(super) fn words(
         &self,
         node: &Membership,
@@ -160,7 +170,8 @@ impl ChildCommand {
         }
     }
 
-    /// Parses the words, and returns the options that say who may reach the process and as whom it acts.
+    /// Parses the command line. Returns the global options, which set the identity of the process towards the cluster,
+    /// and the options that control which callers it admits.
     fn admission(&self) -> Result<(Globals, Admission), Failure> {
         #[cfg(feature = "etcd")]
         if self.etcd.is_some() {
@@ -172,7 +183,8 @@ impl ChildCommand {
         Ok((globals, verb.into_admission()))
     }
 
-    /// Checks the options that only a door or only a gateway has, and notes the keyspace and the URL of a door.
+    /// Checks the options that are specific to a door or to a gateway. For a door, also stores the keyspace and the URL
+    /// in `self.etcd`.
     fn read(&mut self, door: &DoorConfig) -> Result<(), Failure> {
         if self.verb() == "gateway" {
             if door.listen.len() > 1 {
@@ -220,7 +232,7 @@ impl ChildCommand {
         (self.words.iter()).any(|it| it.split('=').next() == Some(flag))
     }
 
-    /// What the operator has given wins.
+    /// Adds an option, unless the operator has already given it.
     fn add(&mut self, flag: &str, value: impl Display) {
         if !self.has(flag) {
             self.words.push(format!("{flag}={value}"));
@@ -242,7 +254,8 @@ impl ChildCommand {
     }
 }
 
-/// Is its certificate towards the cluster that of any node, which may do everything?
+/// Returns whether the child authenticates to the cluster with the certificate of a node. Such a certificate has all
+/// rights.
 fn is_of_node(globals: &Globals) -> Result<bool, Failure> {
     let typed = globals.tls.explicit();
     let Some(certificate) = typed.certificate else {
@@ -257,7 +270,7 @@ fn is_of_node(globals: &Globals) -> Result<bool, Failure> {
     Ok(own.certificate().cluster().is_some())
 }
 
-/// Do the certificates of the cluster open this door?
+/// Returns whether the child accepts callers whose certificates were signed by one of the cluster's authorities.
 fn trusts_cluster(
     admission: &Admission,
     security: Option<&SecurityConfig>,

@@ -1,6 +1,7 @@
-//! Compares the setting `cluster.name` with the cluster that a data directory belongs to.
+//! Compares the setting `cluster.name` with the name of the cluster that a data directory belongs to.
 //!
-//! A member ignores the setting. If the two differ, the host probably has the file or the disk of another cluster.
+//! A node that is already a member stays in its cluster regardless of the setting. If the two names differ, the host
+//! probably has the configuration file or the disk of another cluster, which deserves a warning.
 
 use crate::cluster::services::name_mismatch;
 use crate::local::identity;
@@ -8,7 +9,8 @@ use margay_engine::codes::Code;
 use margay_node::config::Layers;
 use std::path::Path;
 
-/// Returns the setting, which a node may have without `cluster.nodes`. The result is empty if it is not set.
+/// Returns the value of `cluster.name`, or an empty string if it is not set. A node may have this setting without
+/// `cluster.nodes`.
 pub(in crate::verbs) fn configured(layers: &Layers) -> &str {
     let name = layers
         .get("cluster.name")

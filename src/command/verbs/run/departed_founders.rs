@@ -1,9 +1,13 @@
-//! Tells the hosts that founders have left or moved away from that the cluster still exists.
+//! Announces the cluster to the former addresses of its *founders* (its initial nodes), so that no second cluster is
+//! founded there.
 //!
-//! A blank node never founds once a member has contacted it, and members keep dialling their peers. But no member dials
-//! the former address of a founder that has left or moved. With an empty directory and the original file, a node there
-//! would found a second cluster of the same name. So each member polls those addresses. It takes them from the genesis
-//! and the cluster's table of nodes, because its own file need not mention the founding at all.
+//! A blank node (one without a cluster) can create a cluster from its configuration file, but never does so once a
+//! member has contacted it. Members keep trying to connect to their peers, but not to the former address of a founder
+//! that has left or moved. A node at such an address, with an empty directory and the original file, would found a
+//! second cluster of the same name.
+//!
+//! So each member polls those addresses. It finds them in the cluster's initial configuration and node table, because
+//! the member's own file need not mention the founding at all.
 
 use crate::cluster::in_parallel;
 use crate::local::identity::{self, Membership};
@@ -14,13 +18,16 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-/// Together with [`REQUEST_TIMEOUT`], this is well below the five seconds for which a blank node listens.
+/// The pause between two polls. This pause plus [`REQUEST_TIMEOUT`] is well below the five seconds for which a blank
+/// node listens for members before it founds a cluster.
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Polls the departed founders for a day from the moment at which this node is a member, and then leaves their
-/// addresses alone. The file that founded this cluster has expired by then, because `found_until` can lie at most a day
-/// ahead. A file that is generated later permits a new founding, which this poll no longer prevents.
+/// Polls the former addresses of founders, and returns after a day. The day starts when this function first sees that
+/// the node is a member.
+///
+/// By then, the configuration file that founded this cluster no longer permits founding, because `found_until` can be
+/// at most a day ahead. A file that is generated later permits a new founding, which this poll no longer prevents.
 pub(super) fn poll(data: &Path) {
     let mut deadline: Option<Deadline> = None;
     while deadline.is_none_or(|it| it.left().is_some()) {
@@ -34,8 +41,8 @@ pub(super) fn poll(data: &Path) {
     }
 }
 
-/// Announces the cluster to the node at this address, if that node would found a cluster of the same name. The host may
-/// belong to another cluster by now.
+/// Announces the cluster to the node at `address`, if that node has the same `cluster.name` and has not been contacted
+/// yet. The name is checked because the host may belong to another cluster by now.
 fn contact(address: &str, member: &Membership) {
     let mut line = Line::to(address.to_owned());
     let state = line.ask(
@@ -46,7 +53,7 @@ fn contact(address: &str, member: &Membership) {
         it.services.cluster_name == member.cluster_name && it.contacted_by.is_none()
     }) {
         let request = ServiceStateRequest::from_member(member.cluster);
-        // The next poll repeats a request that is lost.
+        // If the request is lost, the next poll repeats it.
         let _ = line.ask(&request, Deadline::after(REQUEST_TIMEOUT));
     }
 }

@@ -1,4 +1,9 @@
-//! A node that may found its cluster: it formats an empty directory, and runs the bootstrap while it is blank.
+//! Lets a node take part in *founding* its cluster, which means forming the cluster from the node's settings, without
+//! `margay bootstrap`.
+//!
+//! The node formats its data directory if that is empty. It then repeats the bootstrap for as long as it is *blank*
+//! (belongs to no cluster). A blank node that a member has contacted must not found a cluster, because the cluster
+//! already exists. This file records such a contact on disk.
 
 use super::cluster_name;
 use super::wait_logger::WaitLogger;
@@ -21,27 +26,28 @@ use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_millis(500);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Debian and Ubuntu give the host's own name this address in `/etc/hosts`.
+/// The address that Debian and Ubuntu assign to the host's own name in `/etc/hosts`.
 const OWN_NAME_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
-/// The part of a node in the founding of its cluster.
+/// The settings and the state with which this node takes part in founding its cluster.
 pub(super) struct Founding {
     founder: Founder,
     config: FoundingConfig,
     listen: SocketAddr,
-    /// Exists once a member has contacted this blank node. The members may be down when the node next starts.
+    /// A file that is written once a member has contacted this blank node. The contact must survive a restart, because
+    /// the members may be down when the node next starts.
     contact: Marker,
 }
 
 impl Founding {
-    /// `None` without `cluster.nodes`.
+    /// Checks the settings for founding. Returns `None` if `cluster.nodes` is not set.
     pub(super) fn of(config: &Config) -> Result<Option<Self>, Failure> {
         let Some(founding) = &config.services.founding else {
             return Ok(None);
         };
         if founding.until_seconds.is_some_and(is_far_ahead) {
             let remedy = "correct that time or the clock, or blank nodes may found a cluster on its last day";
-            // A member whose clock has been reset must still start.
+            // A member only warns, because it must still start after its clock has been set back.
             if !is_member(&config.data) {
                 let failure =
                     Failure::new(Code::ValueRefused).with("setting", "cluster.found_until");
@@ -57,12 +63,13 @@ impl Founding {
         }))
     }
 
-    /// Formats a directory without a node, if that is permitted. Otherwise the start waits or fails as usual.
+    /// Formats the data directory if it is not formatted and founding is permitted. If it is not permitted, logs a
+    /// warning, and the startup waits or fails as it does for any unformatted directory.
     pub(super) fn format_if_new(&self, data: &Path) -> Result<(), Failure> {
         if !require_formatted(data).is_err_and(|it| it.code() == Code::NotFormatted) {
             return Ok(());
         }
-        // There an empty directory is what a disk leaves that was not mounted.
+        // Never format under systemd, where an empty directory may be the mount point of a disk that was not mounted.
         let refusal = match systemd::runs_this_process() {
             true => Some("systemd runs this node"),
             false => require_founding_open(self.config.until_seconds).err(),
@@ -83,7 +90,7 @@ impl Founding {
         Ok(())
     }
 
-    /// Loads the record of an earlier contact by a member. Call it before other nodes can ask this one.
+    /// Loads the record of an earlier contact by a member. Must be called before other nodes can query this node.
     pub(super) fn load_contact(&self) {
         if !self.contact.is_absent() {
             let cluster = self.contact.read().unwrap_or_default();
@@ -91,12 +98,13 @@ impl Founding {
         }
     }
 
-    /// Runs until the node belongs to a cluster, by whatever means.
+    /// Tries to found the cluster, and returns once the node belongs to a cluster. That may also happen through
+    /// `margay bootstrap`, `node join` or `node replace`.
     pub(super) fn run(&self, data: &Path, globals: &Globals) {
         let was_blank = !is_member(data);
         self.found(data, &Console::new(globals));
         self.contact.remove();
-        // The start of a member has logged this already.
+        // If the node was already a member at startup, the startup has logged this warning.
         if let Some((code, text)) =
             cluster_name::warning(data, &self.config.name).filter(|_| was_blank)
         {
@@ -104,13 +112,14 @@ impl Founding {
         }
     }
 
-    /// Tries to found the cluster until the node belongs to one.
+    /// Repeats the founding attempt until the node belongs to a cluster.
     fn found(&self, data: &Path, console: &Console) {
         let mut waiting = WaitLogger::new(Code::FoundingWaits, "this node stays blank".to_owned());
         waiting.begin();
         let mut attempt: Result<(), Failure> = Ok(());
         while !is_member(data) {
-            // A failure is logged only now, because another node may have formed this one during the attempt.
+            // Log the previous attempt's failure only after checking the membership again, because another node may
+            // have made this node a member during that attempt.
             if let Err(failure) = &attempt {
                 waiting.log(failure);
             }
@@ -127,11 +136,12 @@ impl Founding {
         }
     }
 
-    /// If the list has this host's own name, and this host resolves it to a loopback address on which the node does not
-    /// listen, routes that name to the node's `listen` address.
+    /// Makes this process reach its own entry of `cluster.nodes` at the node's `listen` address. This is needed if the
+    /// entry is the host's own name, and the host resolves that name to a loopback address on which the node does not
+    /// listen.
     ///
-    /// No other silent name is assumed to mean this node: a node that is not listed could then take the place of one
-    /// that is down.
+    /// No other unreachable name is assumed to mean this node. Otherwise, a node that is not listed could take the
+    /// place of a listed node that is down.
     fn route_own_name(&self) {
         if self.listen.ip().is_unspecified() {
             return;
@@ -165,7 +175,8 @@ impl Founding {
     }
 }
 
-/// Returns whether the node in this directory belongs to a cluster. An unreadable manifest counts as blank.
+/// Returns whether the node in the directory `data` belongs to a cluster. Returns `false` if the node's identity file
+/// cannot be read.
 fn is_member(data: &Path) -> bool {
     identity::read(data).is_ok_and(|it| !it.cluster.is_zero())
 }

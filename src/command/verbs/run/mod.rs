@@ -1,11 +1,15 @@
-//! `margay run`: runs the server in the foreground, until it is asked to stop.
+//! `margay run`: runs a node in the foreground, until it is asked to stop.
 //!
 //! ```text
-//!   settings ──> data directory ──> lock ──> identity ──> address ──> shards
+//!   read settings ──> check data directory ──> lock it ──> read identity ──> wait for addresses ──> start shards
 //! ```
 //!
-//! All checks come before the first write. A blank node listens and waits for a bootstrap, unless its settings let it
-//! found a cluster. The shards are started by `margay::Server`, which knows the machines.
+//! The node's data is changed only after all checks have passed. The exception is an empty directory, which is
+//! formatted first if the settings let the node *found* a cluster (form it without `margay bootstrap`). Without such
+//! settings, a *blank* node (one that belongs to no cluster) listens and waits for a bootstrap.
+//!
+//! The shards (the node's per-core threads) are started by `margay::Server`, because it has the registered state
+//! machines.
 
 mod child;
 mod child_command;
@@ -51,25 +55,27 @@ pub(crate) struct Run {
     settings: SettingOptions,
 }
 
-/// Runs the shards of a node until it stops. Returns why a shard gave up, if one did.
+/// A function that runs the shards of a node until the node stops. If a shard has ended the node, the function returns
+/// the code of the reason.
 pub(crate) type ServeFn<'a> = dyn Fn(PreparedNode) -> Result<Option<Code>, RuntimeError> + 'a;
 
-/// A node that is ready to start: its directory was checked, and is locked by this process.
+/// A node that is ready to start. Its data directory has been checked, and is locked by this process.
 #[derive(Debug)]
 pub struct PreparedNode {
     /// The configuration of the node.
     pub config: Config,
-    /// The identity of the node.
+    /// The identity of the node, as stored in its data directory.
     pub node: NodeManifest,
-    /// The placement of each shard.
+    /// The placement of each shard (each of the node's per-core threads) on the host's processors.
     pub shards: Vec<ShardPlacement>,
-    /// The signals that stop the node in an orderly way. They are blocked since the verb started.
+    /// The signals that stop the node in an orderly way. They have been blocked since `margay run` started.
     pub signals: Signals,
-    /// Keeps other processes from using the directory while it exists.
+    /// The lock on the data directory. It keeps other processes from using the directory until it is dropped.
     pub lock: DirectoryLock,
-    /// `None` without TLS.
+    /// The node's certificates and security settings, or `None` if the node does not use TLS.
     pub security: Option<Arc<Security>>,
-    /// What the node tells others of its founding and its door.
+    /// The information that the node reports to other nodes about its settings for founding a cluster, and about its
+    /// etcd proxy.
     pub services: margay_wire::admin::Services,
 }
 
@@ -80,7 +86,7 @@ impl Run {
         globals: &Globals,
         serve: &ServeFn<'_>,
     ) -> Outcome {
-        // This comes first, so that a signal right after the start also stops the server in an orderly way.
+        // Block the signals first, so that a signal right after the start also stops the node in an orderly way.
         let signals = Signals::block_for_node().map_err(runtime_failure)?;
         let layers = self.settings.layers(globals);
         let mut config = settings::resolve(console, &layers)?;
@@ -143,7 +149,7 @@ impl Run {
     }
 }
 
-/// What the end of the shards means for the process.
+/// Converts the reason why the shards have ended into the outcome of the process.
 fn conclude(ended: Result<Option<Code>, RuntimeError>, data: &Path) -> Outcome {
     match ended.map_err(runtime_failure)? {
         None | Some(Code::NodeLeft) => Ok(Exit::Done),
@@ -157,7 +163,8 @@ fn conclude(ended: Result<Option<Code>, RuntimeError>, data: &Path) -> Outcome {
     }
 }
 
-/// Reads the certificates. With them, the page of the node asks the other nodes, too.
+/// Reads the node's certificates. Also makes them the default for this process's client connections, with which the
+/// node's status page queries the other nodes.
 fn load_security(config: &SecurityConfig) -> Result<Arc<Security>, FileError> {
     let security = Security::new(config)?;
     let own = Tls::of_node(Arc::clone(&security.store));
@@ -203,7 +210,7 @@ impl PreparedNode {
         })
     }
 
-    /// The first line of output. It says which node starts, and to which cluster it belongs.
+    /// Returns the first line of output, which says which node is starting and to which cluster it belongs.
     fn greeting(&self) -> String {
         let node = &self.node;
         let founding = self.config.services.founding.as_ref();

@@ -1,4 +1,8 @@
-//! What a node does besides running its replicas: it founds its cluster, and runs a door and a gateway.
+//! Checks and starts the services that a node runs in addition to its replicas.
+//!
+//! One service *founds* the cluster: it forms the cluster from the node's settings while the node is *blank* (belongs
+//! to no cluster). The others are child processes: an etcd proxy (*door*), whose keyspace is called the *store*, and a
+//! JSON gateway.
 
 use super::child::Child;
 use super::child_command::ChildCommand;
@@ -22,12 +26,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 
-/// Door and gateway together get this part of the memory, as far as they need it.
+/// The node's memory limit divided by this number is the default share of the door and the gateway together. They get
+/// less if they do not need all of it.
 const MEMORY_SHARE: u64 = 4;
-/// A node needs most of this without any state.
+/// The least memory that the child processes must leave to the node. A node needs most of this even without any data.
 const NODE_BYTES_MIN: u64 = 128 << 20;
 
-/// The services of a node, whose settings were checked.
+/// The services of a node, after their settings have been checked.
 pub(in crate::verbs) struct Services {
     data: PathBuf,
     listen: SocketAddr,
@@ -36,7 +41,7 @@ pub(in crate::verbs) struct Services {
     node_memory_bytes: Option<u64>,
 }
 
-/// The child processes, which are stopped when this is dropped.
+/// A guard that stops the child processes when it is dropped.
 pub(super) struct RunningChildren(Arc<[Child]>);
 
 impl Drop for RunningChildren {
@@ -46,10 +51,12 @@ impl Drop for RunningChildren {
 }
 
 impl Services {
-    /// Changes nothing.
+    /// Checks the settings of the services, and divides the memory between the node and its children. Starts and writes
+    /// nothing.
     ///
     /// # Errors
-    /// The cluster could never be founded, or a child would refuse its options.
+    /// Fails if the settings for founding are invalid, if a child would refuse its options, or if the children would
+    /// leave too little memory for the node.
     pub(in crate::verbs) fn plan(config: &Config) -> Result<Self, Failure> {
         let limits = config
             .memory_limit_bytes
@@ -88,18 +95,20 @@ impl Services {
         })
     }
 
-    /// Reads the certificates of the door and the gateway.
+    /// Reads and checks the certificates of the door and the gateway.
     ///
     /// # Errors
-    /// A child could not start with these files.
+    /// Fails if a child could not start with these files.
     pub(in crate::verbs) fn check_certificates(&self) -> Result<(), Failure> {
         self.commands
             .iter()
             .try_for_each(|it| it.with_certificates().map(drop))
     }
 
-    /// Checks the certificates of the children at the start of the node. A bad one must not keep the replicas of a
-    /// member down, so a member starts, and its child waits for better files. A blank node is refused at once.
+    /// Checks the certificates of the children when the node starts.
+    ///
+    /// A bad certificate must not keep a member's replicas down. So a member starts anyway, and its child waits until
+    /// the files are corrected. A blank node fails at once.
     pub(super) fn check_certificates_at_start(&self) -> Result<(), Failure> {
         let is_member = identity::read(&self.data).is_ok_and(|it| !it.cluster.is_zero());
         match self.check_certificates() {
@@ -108,7 +117,7 @@ impl Services {
         }
     }
 
-    /// The limit of the node's own memory.
+    /// Returns the memory limit for the node's own process, which excludes the memory of its children.
     pub(super) const fn node_memory_bytes(&self) -> Option<u64> {
         self.node_memory_bytes
     }
@@ -117,7 +126,7 @@ impl Services {
         (self.founding.as_ref()).map_or(Ok(()), |it| it.format_if_new(&self.data))
     }
 
-    /// What the node tells others of them.
+    /// Returns the information about these services that the node reports to other nodes.
     pub(super) fn report(&self, config: &Config, layers: &Layers) -> admin::Services {
         let mut report = admin::Services::default();
         cluster_name::configured(layers).clone_into(&mut report.cluster_name);
@@ -129,7 +138,8 @@ impl Services {
         report
     }
 
-    /// Starts a thread for each. The signals that it returns come when the children have stopped.
+    /// Starts one thread for the founding, and one supervisor thread for each child. Returns a guard for the children,
+    /// and a replacement for `signals` that delivers a signal only after the children have stopped.
     pub(super) fn start(
         self,
         globals: &Globals,
@@ -182,7 +192,8 @@ impl Services {
         Ok((running, signals))
     }
 
-    /// Returns the identity of the node, and how its children find it. Returns `None` while the node is blank.
+    /// Returns the node's membership, and the addresses through which its children reach it. Returns `None` while the
+    /// node is blank.
     fn member(&self) -> Result<Option<(Membership, ParentNode)>, Failure> {
         Ok(identity::membership(&self.data)?.map(|member| {
             let parent = ParentNode::new(member.cluster, member.address.clone(), self.listen);
@@ -190,14 +201,15 @@ impl Services {
         }))
     }
 
-    /// Returns whether the node has another address than the one in the command line of a child. The child routes that
-    /// old address to this host, and it may belong to another node by now.
+    /// Returns whether the node's address differs from the address in `words`, the command line of a child. Such a
+    /// child must be restarted: it routes the old address to this host, but that address may belong to another node by
+    /// now.
     fn has_moved(&self, words: &[String]) -> bool {
         matches!(self.member(), Ok(Some((_, parent))) if !words.contains(&parent.argument()))
     }
 
-    /// Returns the command line of a child that can start now. Returns `None` while the node is blank, and right after
-    /// it has created the store.
+    /// Returns the command line of a child if the child can start now. Returns `None` while the node is blank, and
+    /// right after this call has created the store.
     fn words_when_ready(
         &self,
         command: &ChildCommand,
@@ -238,7 +250,8 @@ impl Services {
     }
 }
 
-/// Starts a thread off the cores of the shards. Its child processes stay off them, too.
+/// Starts a thread that avoids the CPU cores of the node's shards. The child processes of that thread inherit this
+/// restriction.
 fn spawn(
     name: &str,
     shards: &[ShardPlacement],

@@ -1,9 +1,12 @@
-//! Decides whether the door of this node may create an empty store.
+//! Decides whether this node may create an empty *store*, the keyspace that its etcd proxy (*door*) serves.
 //!
-//! An empty store in the place of a real one takes writes that must later be thrown away. So a node creates one only
-//! while its cluster is being founded. `cluster.found_until` cannot tell that by itself, because a newly generated file
-//! opens that time again in a cluster of any age. The permit is therefore a file that a node writes only while it is
-//! blank, and removes as soon as its door has a store.
+//! If an empty store took the place of a store that is to be restored, it would accept writes that must later be
+//! discarded. So a node creates a store only while its cluster is being *founded* (first formed from the nodes'
+//! settings).
+//!
+//! The deadline `cluster.found_until` alone cannot show that, because a newly generated configuration file sets a new
+//! deadline even in an old cluster. The permit is therefore a file. A node writes the file only while it is *blank*
+//! (belongs to no cluster), and removes the file as soon as the store exists.
 
 use crate::local::data_directory::CREATES_STORE_FILE;
 use crate::local::identity::Membership;
@@ -11,7 +14,7 @@ use crate::local::marker::Marker;
 use crate::verbs::bootstrap::founder::require_founding_open;
 use margay_node::config::Config;
 
-/// The permission of a founder to create the first store of its cluster.
+/// The permission of one of a cluster's initial nodes to create the cluster's first store.
 #[derive(Clone)]
 pub(super) struct StorePermit {
     file: Marker,
@@ -19,8 +22,10 @@ pub(super) struct StorePermit {
 }
 
 impl StorePermit {
-    /// Grants the permit to a blank node that has a door and may found, and revokes it if the settings no longer say
-    /// so. Call it with the directory locked, and before the node can be formed.
+    /// Grants the permit if the node is blank, has a door, and its settings permit founding. Revokes an existing permit
+    /// if the node has no door, or its settings do not permit founding.
+    ///
+    /// Must be called with the data directory locked, and before the node can become a member.
     pub(super) fn begin(config: &Config, is_blank: bool) -> Self {
         let permit = Self {
             file: Marker::new(&config.data, CREATES_STORE_FILE),

@@ -1,11 +1,12 @@
-//! Tells the log what a thread of the node waits for: when that changes, and once a minute.
+//! Logs the reason why a thread of the node is waiting, without flooding the log. A reason is logged when it changes,
+//! and is then repeated once a minute.
 
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use std::time::Duration;
 
 const REPEAT_AFTER: Duration = Duration::from_mins(1);
-/// Each start waits for a moment.
+/// How long a wait must last before it is logged. Short waits are a normal part of every startup.
 const INITIAL_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) struct WaitLogger {
@@ -25,7 +26,8 @@ impl WaitLogger {
         }
     }
 
-    /// The wait begins now, unless it has begun. Returns whether it is still too short to tell of.
+    /// Marks the start of the wait, unless it has already started. Returns whether the wait is still too short to be
+    /// logged.
     pub(super) fn begin(&mut self) -> bool {
         let initial_delay = self
             .initial_delay
@@ -48,9 +50,9 @@ impl WaitLogger {
     }
 }
 
-/// The cause of a wait, with its remedies.
+/// Formats the cause of a wait and its remedies as one line.
 pub(super) fn in_one_line(failure: &Failure) -> String {
-    // These two titles are for an operator who has asked one node or a cluster.
+    // The usual titles of these two codes address an operator who has sent a request, so they are omitted or replaced.
     let code = failure.code();
     let title = if code == Code::Refused {
         String::new()
@@ -69,8 +71,8 @@ pub(super) fn in_one_line(failure: &Failure) -> String {
     title + &failure.facts_line() + &String::from_iter(remedies)
 }
 
-/// Returns the remedy for a failed request of a node. The usual remedies of these codes name options of the command
-/// line, such as `--timeout` and `--nodes`, which the operator of a node has never typed.
+/// Returns the remedy to log if a request that the node itself has sent fails with `code`. The usual remedies of these
+/// codes name command-line options such as `--timeout` and `--nodes`, which the operator of a node has never typed.
 fn remedy_for_settings(code: Code) -> Option<&'static str> {
     let remedies = [
         (

@@ -4,7 +4,7 @@
 //! never acknowledged. But it must notice any loss of acknowledged data, because Raft is unsafe if a replica forgets a
 //! vote or an entry.
 //!
-//! The log consists of *batches*, each of which is one durable write. They are stored in files called *segments*, which
+//! The log consists of *batches*, each of which is one write to disk. They are stored in files called *segments*, which
 //! the log's *manifest* lists. Recovery ends by writing a *restart batch*, which marks where the writes of earlier
 //! process runs end.
 //!

@@ -135,7 +135,7 @@ impl EntryFetch {
 
 impl Group {
     /// Advances the fetch by one step: requests the next missing entries, starts another pass, or tries to install the
-    /// state if no entry is missing. Returns when the next step is due.
+    /// state if no entry is missing. The return value says how soon the next step is due.
     pub(crate) fn step_fetch<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -238,8 +238,8 @@ impl Checkpoints {
         }
     }
 
-    /// Records that the group's rules or machine version were raised. Until the next checkpoint, a restart needs a
-    /// binary that still supports the old versions.
+    /// Records that the group's rules (the cluster version) or its machine version may have been raised. Until the next
+    /// checkpoint, a restart needs a binary that still supports the old versions.
     pub(crate) fn on_versions_raised(&mut self) {
         self.is_versioned = false;
         if let Some(writing) = &mut self.writing {

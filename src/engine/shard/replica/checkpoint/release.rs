@@ -66,7 +66,8 @@ impl Group {
     }
 
     /// Returns whether this replica should release entries although some members lack them. That is the case if the
-    /// entries exceed the normal allowance, if disk space is short, or if the group uses a damaged log segment.
+    /// entries exceed the normal allowance. It is also the case if they occupy log segments while disk space is short,
+    /// or while the group uses a damaged segment. Always returns `false` before the cluster version `Rules::HEALING`.
     fn stops_waiting_for_members<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if context.versions.rules() < Rules::HEALING {
             return false;

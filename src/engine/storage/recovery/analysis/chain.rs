@@ -1,6 +1,6 @@
 //! Decides which of the batches on disk belong to the log, which of them are damaged, and where the log ends.
 //!
-//! A *batch* is one durable write of the log, and is numbered by its *sequence*. Batches are stored in files called
+//! A *batch* is one write of the log, and is numbered by its *sequence*. Batches are stored in files called
 //! *segments*, which the log's *manifest* lists. After a crash, the segments may also contain torn batches, and
 //! leftovers from earlier runs of the process. A torn batch was never acknowledged and must be cut off, but a batch
 //! that was damaged after it became durable may have held acknowledged data.
@@ -66,7 +66,7 @@ pub enum SegmentCondition {
     Torn,
     /// Parts of the file cannot be read, and the rest has no batches.
     Unreadable,
-    /// Parts of the file cannot be read, but its header shows that it is unused. It holds no batches, and must not be
+    /// Parts of the file cannot be read, but it begins like an unused segment. It holds no batches, and must not be
     /// used.
     UnreadableSpare,
     /// The file is missing or too short. The manifest lists a segment only after its file was completely created, so

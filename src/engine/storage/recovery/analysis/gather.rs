@@ -1,6 +1,6 @@
 //! Reads the files of a log, and extracts the facts about each group from its batches.
 //!
-//! A *batch* is one durable write of the log, and is numbered by its *sequence*. Batches are stored in files called
+//! A *batch* is one write of the log, and is numbered by its *sequence*. Batches are stored in files called
 //! *segments*, which the log's manifest lists. Recovery calls this file twice:
 //!
 //! 1. `scan_segments` finds all batches on disk. `chain` then decides which of them belong to the log.

@@ -17,7 +17,8 @@
 //! * The removal of a replica discards everything that came before it.
 //! * An entry that the state machine may keep as part of its state, or a copy of such an entry, records the location of
 //!   that entry, even if it is truncated later. The last location wins.
-//! * *Recollections* (what the other members have acknowledged) replace earlier recollections.
+//! * *Recollections* replace earlier recollections. They record the commit progress of the replica, and the terms and
+//!   entries that the other members have acknowledged.
 //! * An `Accepted` record, written on an operator's decision, clears all earlier losses.
 //! * A *head record* periodically repeats a replica's identity, hard state, last entry and checkpoint index. A mismatch
 //!   with the replayed state reveals a loss.

@@ -122,7 +122,8 @@ pub struct RecoveredGroup {
     pub head: Option<HeadRecord>,
     /// The term and vote. If the replica is damaged, it may have had a later term or vote.
     pub hard_state: HardState,
-    /// The encoded record of what the other members of the group have acknowledged to this replica.
+    /// The encoded record of this replica's commit progress, and of the terms and entries that the other members have
+    /// acknowledged.
     pub recollections: Vec<u8>,
     /// The position after which the replica's contiguous entries begin. It is never after the checkpoint.
     pub floor: Position,
@@ -131,7 +132,7 @@ pub struct RecoveredGroup {
     /// Position of the last entry, or the floor if there is none after it.
     pub last: Position,
     /// The indexes and payloads of the membership changes after the floor. The newest change at or below the floor
-    /// comes first, if it was found and no unidentified loss could have replaced it.
+    /// comes first, if it was found and the log has no unidentified loss that counts for this replica.
     pub configurations: Vec<(Index, Vec<u8>)>,
     /// The newest checkpoint, or `None` if the replica starts from its `created` record.
     pub checkpoint: Option<FoundCheckpoint>,

@@ -1,7 +1,7 @@
 //! Lists the damaged locations in a log, so that an operator can find them on the disk.
 //!
 //! Recovery reports which data each *group* has lost. This module reports where the damage is: in which *segment*
-//! (file) and which *batch* (durable write). A batch consists of a header, records, a *directory* that lists the
+//! (file) and which *batch* (disk write). A batch consists of a header, records, a *directory* that lists the
 //! records, and possibly a *witness* that describes earlier batches.
 //!
 //! A flaw need not harm any group. For example, a damaged witness may describe only intact batches, and entries that a

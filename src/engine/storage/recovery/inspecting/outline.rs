@@ -1,6 +1,6 @@
 //! Lists the batches of a log and their locations, for tools that inspect one batch at a time.
 //!
-//! A *batch* is one durable write of the log, stored in a file called a *segment*. It consists of a header, records, a
+//! A *batch* is one write of the log, stored in a file called a *segment*. It consists of a header, records, a
 //! *directory* that lists the records, and possibly a *witness* that describes earlier batches and copies their
 //! directories.
 //!
@@ -43,7 +43,7 @@ pub enum BatchOutcome {
     Cut,
 }
 
-/// The location of one batch (one durable write of the log), and how recovery treats it.
+/// The location of one batch (one write of the log), and how recovery treats it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchOutline {
     /// The sequence number of the batch.

@@ -73,7 +73,8 @@ pub enum Content {
     Chunk(ChunkHeader),
     /// The record that completes a checkpoint.
     Pointer(Box<CheckpointPointer>),
-    /// The encoded record of what the other members have acknowledged to this replica.
+    /// The encoded record of the replica's commit progress, and of the terms and entries that the other members have
+    /// acknowledged.
     Recollections(Vec<u8>),
     /// An operator has accepted the replica's losses, and continues with its remaining data.
     Accepted,

@@ -1,9 +1,10 @@
-//! Finds every batch (durable write) with an intact header in one segment (file) of the log.
+//! Finds every batch with an intact header in one segment. A *batch* is one write of the log, and a *segment* is one of
+//! the log's files.
 //!
 //! Damage can be anywhere, so the scan trusts only checksums. It looks for a batch at every multiple of
 //! `WRITE_UNIT_BYTES` that is not inside an intact batch. So it also finds torn batches, batches after a damaged batch,
-//! and leftovers of earlier process runs. `chain` later decides which batches belong to the log, for all segments
-//! together. The order in which segments are scanned therefore does not matter.
+//! and leftovers of earlier process runs and of earlier uses of the file. `chain` later decides which batches belong to
+//! the log, for all segments together. The order in which segments are scanned therefore does not matter.
 //!
 //! Besides its records, a batch has a *directory* that lists them. It may also have a *witness*, which describes
 //! earlier batches and copies their directories.

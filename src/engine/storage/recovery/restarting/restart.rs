@@ -1,6 +1,6 @@
 //! Writes the *restart batch*, the first batch that a new run of the process appends to the log.
 //!
-//! A *batch* is one durable write of the log, stored in a file called a *segment*. A crash can leave unacknowledged
+//! A *batch* is one write of the log, stored in a file called a *segment*. A crash can leave unacknowledged
 //! batches after the end of the log. The restart batch records where the log ends, and begins a new *epoch*, so that
 //! later recoveries never accept those leftovers.
 //!

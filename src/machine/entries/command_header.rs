@@ -40,7 +40,8 @@ pub enum Level {
     /// The command is answered as soon as it is applied. Its events follow.
     #[default]
     Sequential,
-    /// The command is answered when its events have been received by all sessions to which they were published.
+    /// The command is answered when its events have been received by all sessions to which they were published. The
+    /// state machine's `EVENT_WAIT_MS_MAX` limits how long the answer waits for that.
     Linearizable,
     /// The command has no session. It is not ordered with the client's other commands, and retries are not detected.
     None,

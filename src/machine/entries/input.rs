@@ -62,8 +62,10 @@ pub enum Input<'a> {
     Raise(Settings<'a>),
 }
 
-/// The reason why an entry cannot be decoded. A leader of this version of Margay never appends such an entry, except
-/// for a command that the state machine may keep in the log.
+/// The reason why an entry cannot be decoded as an `Input`.
+///
+/// A leader of this version of Margay never appends an invalid entry. However, a valid command also results in `Kind`
+/// if the state machine may keep its entry in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InputError {
     /// The entry's kind is invalid, or belongs to a newer version. This error is also returned for a command whose

@@ -1,8 +1,8 @@
 //! Writes a checkpoint, which is a snapshot of a group's state at one index. `thawed.rs` reads it back.
 //!
-//! A checkpoint holds the state of the host (the runner of the state machine), such as the sessions and timers. The
-//! *residual* follows: the part of the state that the machine serialises itself. Every replica writes the same bytes
-//! for the same index.
+//! A checkpoint begins with the state of the host (the runner of the state machine), such as the sessions and timers.
+//! Every replica writes the same bytes for this part at the same index. The *residual* follows: the part of the state
+//! that the machine serialises itself.
 //!
 //! The state may be large, so there are two steps. `Host::freeze` copies only counters and pointers.
 //! `FrozenHost::encode_to` can then run on another thread, and writes the bytes piece by piece.
@@ -101,9 +101,10 @@ impl Host {
     /// Takes a copy of the current state for a checkpoint (a snapshot), in well under a millisecond.
     ///
     /// # Errors
-    /// Fails if the host has stopped, if an entry is only partly applied, or if the state machine panics. Also fails if
-    /// the machine has not yet got back all its kept entries after a restore, or has released one while it was only
-    /// being read.
+    /// Fails if the host has stopped, if an entry is only partly applied, or if the state machine panics.
+    ///
+    /// A machine that keeps log entries as part of its state can cause two more errors. It may not have got all these
+    /// entries back yet after a restore, or it may have released such an entry in a read-only call.
     pub fn freeze(&self) -> Result<FrozenHost, Stopped> {
         if let Some(stopped) = self.stopped() {
             return Err(stopped.clone());

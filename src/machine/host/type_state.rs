@@ -5,7 +5,8 @@
 //! additional commands or enum variants, which other replicas could not decode. Commands that use them are refused
 //! until the group has stored the new shape.
 //!
-//! Operations are checked only when they arrive from a client. A committed entry is applied without these checks.
+//! A command is checked only before it is appended to the log, and a query before it is answered. A committed entry is
+//! applied without these checks.
 
 use crate::host::types::Types;
 use crate::types::comparison::Comparison;
@@ -19,8 +20,8 @@ use alloc::sync::Arc;
 pub(crate) struct TypeState {
     /// The types of this binary's machine. `None` if the machine was not inspected.
     own: Option<Arc<Types>>,
-    /// The shape that the group has stored for its current version of the machine. A group that was created without one
-    /// has `None` until all replicas have offered the same shape.
+    /// The shape that the group has stored for its current version of the machine. If the group was created or upgraded
+    /// without a shape, this is `None` until all replicas have offered the same shape.
     shape: Option<Arc<[u8]>>,
     /// The differences between this binary's types and the stored shape, if there are any.
     difference: Option<Box<Comparison>>,

@@ -1,12 +1,13 @@
-//! A thread for the work on large bodies. On the thread of the connections, it would hold up the renewals of leases and
-//! sessions.
+//! A worker thread that decodes and encodes large message bodies. On a thread that serves connections, this work would
+//! delay the renewals of leases and sessions.
 
 use crate::listening::new_thread;
 use std::io;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// One body is worked on at a time, so only one is ever in its largest form.
+/// A handle to the worker thread. The thread processes one body at a time, which limits the memory needed for the
+/// intermediate forms of bodies.
 #[derive(Debug)]
 pub(crate) struct BodyWorker {
     thread: Handle,
@@ -22,8 +23,8 @@ impl BodyWorker {
         })
     }
 
-    /// Does the work here, or on the thread if it `is_large`. There it is dropped if its caller has gone before its
-    /// turn. `None` if it has panicked.
+    /// Runs `work` on the worker thread if `is_large`, and otherwise on the current thread. The worker skips work whose
+    /// caller has stopped waiting. Returns `None` if the work panicked on the worker thread.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         is_large: bool,

@@ -1,17 +1,20 @@
-//! What the callers of a door or a gateway may use together: memory, and descriptors. All other limits follow from it.
+//! The memory budget that all callers of a door (the etcd proxy) or a gateway (the JSON proxy) share. The limits on
+//! calls and connections are derived from this budget, and from the process's limit on file descriptors.
 
 use rustix::process::{Resource, getrlimit};
 
-/// A connection or a call that takes nothing of a room may still hold this much, with its buffers.
+/// The memory that is assumed for each connection or call. Its small buffers can take this much without a reservation
+/// in a memory pool.
 const CALL_BYTES: usize = 128 << 10;
-/// This share of the descriptors is kept for the connections to the cluster, and for files.
+/// The file descriptor limit divided by this number is set aside for connections to the cluster and for files.
 const SPARE_FDS_DIVISOR: u64 = 8;
 const SPARE_FDS_MIN: u64 = 32;
 const SPARE_FDS_MAX: u64 = 1_024;
-/// Each further thread keeps these, for its runtime and its two clients.
+/// The file descriptors set aside for each thread after the first, for its runtime and its two cluster clients.
 const SPARE_FDS_PER_THREAD: u64 = 16;
 
-/// The memory that callers can make a door or a gateway use. Its process needs about 128 MiB more.
+/// The amount of memory that callers can make a door (the etcd proxy) or a gateway (the JSON proxy) use. The process
+/// needs about 128 MiB in addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
     bytes: usize,
@@ -24,12 +27,12 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// With less, the largest request would not fit.
+    /// The smallest budget. With less memory, the largest request would not fit.
     pub const BYTES_MIN: u64 = 64 << 20;
-    /// Enough for the largest answer, and for the most connections and calls.
+    /// The default budget. It is enough for the largest response, and for the maximum number of connections and calls.
     pub const DEFAULT_BYTES: u64 = 2 << 30;
 
-    /// A budget of this size, or the smallest one.
+    /// Creates a budget of `bytes`. A value below `BYTES_MIN` is raised to that minimum.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         Self {
@@ -37,24 +40,26 @@ impl Budget {
         }
     }
 
-    /// The default for a process that may use this much memory: half of it, and no more than the usual.
+    /// Returns the default budget for a process whose memory is limited to `limit_bytes`. The budget is half of that
+    /// limit, but at most `DEFAULT_BYTES` and at least `BYTES_MIN`.
     #[must_use]
     pub fn within(limit_bytes: u64) -> Self {
         Self::new(Self::DEFAULT_BYTES.min(limit_bytes / 2))
     }
 
-    /// Its size.
+    /// Returns the size of the budget in bytes.
     #[must_use]
     pub const fn bytes(self) -> usize {
         self.bytes
     }
 
-    /// How many calls of one kind it has the memory for, up to `most`.
+    /// Returns how many concurrent calls of one kind the budget allows, up to `most`.
     pub(crate) fn calls(self, most: usize) -> usize {
         most.min(self.bytes / CALL_BYTES)
     }
 
-    /// The same for connections, each of which also needs a descriptor. So many threads have clients of their own.
+    /// Returns how many connections the budget and the file descriptor limit allow, up to `most`. `threads` is the
+    /// number of threads that have their own cluster clients.
     pub(crate) fn connections(self, most: usize, threads: usize) -> usize {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let kept = (descriptors / SPARE_FDS_DIVISOR).clamp(SPARE_FDS_MIN, SPARE_FDS_MAX);

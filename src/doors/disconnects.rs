@@ -1,4 +1,5 @@
-//! The connections that a door has ended by itself: each is counted, and the log names the causes.
+//! Counts and logs the client connections that a proxy has closed on its own initiative. The log is rate-limited for
+//! each cause.
 
 use margay_client::clock::now_ns;
 use prometheus_client::metrics::counter::Counter;
@@ -8,7 +9,7 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
-/// The pause between two lines with the same cause.
+/// The minimum time between two log lines with the same cause.
 const LOG_INTERVAL_NS: u64 = 10_000_000_000;
 
 #[derive(Debug, Default)]
@@ -18,7 +19,7 @@ pub(crate) struct Disconnects {
 }
 
 impl Disconnects {
-    /// `cause` is one word, for the label of the metric.
+    /// Records that the connection of `client` was closed. `cause` is a single word, which becomes the metric's label.
     pub(crate) fn note(&self, client: SocketAddr, cause: &'static str, reason: impl Display) {
         let total = self.counts.get_or_create(&[("cause", cause)]).inc() + 1;
         let mut logged_ns = self
@@ -31,7 +32,7 @@ impl Disconnects {
         {
             logged_ns.insert(cause, now_ns());
             match cause {
-                // Pools of healthy clients leave their connections idle.
+                // An idle timeout is no reason for a warning: the connection pools of healthy clients cause it too.
                 "timeout" => {
                     tracing::info!(%client, cause, total, "a connection is ended: {reason}")
                 }

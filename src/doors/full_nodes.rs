@@ -1,4 +1,5 @@
-//! Names the nodes behind a refusal for lack of space, for all callers that get one at about the same time.
+//! Finds out which nodes are full when the cluster refuses a write for lack of space, so that the error can name them.
+//! Many callers get that refusal at about the same time, so the nodes are asked once and the report is cached.
 
 use margay_client::Client;
 use margay_client::clock::now_ns;
@@ -8,26 +9,28 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-/// The time that the nodes have to answer. It delays a refusal.
+/// How long the nodes have to respond. The caller's error response is delayed meanwhile.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
-/// For this long, their answers serve all refusals.
+/// How long a report is reused before the nodes are asked again.
 const FRESH_NS: u64 = 2_000_000_000;
-/// The log repeats them after this long.
+/// The minimum time between two reports in the log.
 const LOG_INTERVAL_NS: u64 = 60_000_000_000;
-/// Further nodes are only counted, because the text becomes a header.
+/// The maximum number of nodes that a report names. Further nodes are only counted, because the report is sent in an
+/// HTTP header.
 const NAMED_MAX: usize = 5;
 
-/// The last answers of the nodes.
+/// Asks the nodes whether they are full, and caches the report.
 #[derive(Debug)]
 pub(crate) struct FullNodes {
-    /// Behind forwarded ports, nodes answer only here.
+    /// The configured node addresses, separated by commas. If the nodes are behind forwarded ports, the addresses in
+    /// the cluster map are unreachable and only these work.
     endpoints: String,
     cache: Arc<Mutex<CachedReport>>,
 }
 
 #[derive(Debug, Default)]
 struct CachedReport {
-    /// The addresses in the last map that came in time.
+    /// The node addresses from the last cluster map that arrived in time.
     mapped: Vec<String>,
     text: String,
     fresh_until_ns: u64,
@@ -35,7 +38,7 @@ struct CachedReport {
 }
 
 impl FullNodes {
-    /// `endpoints` are addresses of nodes, with commas between them.
+    /// Creates an empty cache. `endpoints` has the addresses of nodes, separated by commas.
     pub(crate) fn new(endpoints: &str) -> Self {
         Self {
             endpoints: endpoints.to_owned(),
@@ -43,7 +46,8 @@ impl FullNodes {
         }
     }
 
-    /// Each full node with its figures. Other callers wait for this one, so poll it to its end or drop it.
+    /// Returns a text that names the full nodes and their usage. The future holds a lock that other callers wait for,
+    /// so either poll it to completion or drop it.
     pub(crate) async fn describe(&self, client: &Client) -> String {
         let mut cache = Arc::clone(&self.cache).lock_owned().await;
         if now_ns() < cache.fresh_until_ns {
@@ -57,7 +61,8 @@ impl FullNodes {
         let addresses: Vec<String> = mapped
             .chain(self.endpoints.split(',').map(|it| it.trim().to_owned()))
             .collect();
-        // The lock goes along, so that callers who give up cannot start one survey each.
+        // The blocking task owns the lock. Otherwise each caller that gives up would let the next caller start another
+        // round of requests.
         spawn_blocking(move || cache.ask(&addresses))
             .await
             .unwrap_or_default()

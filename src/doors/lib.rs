@@ -1,4 +1,17 @@
-//! Doors serve other protocols than Margay's own. Each is a client of Margay, and stores nothing.
+//! Proxies that let programs use Margay through other protocols than its own.
+//!
+//! * `etcd` serves etcd's API, so that existing etcd clients work unchanged. This proxy is called a *door*.
+//! * `gateway` serves state machines as JSON over HTTP and WebSockets, for languages that have no Margay client.
+//!
+//! The other modules are shared by the two proxies. They accept connections, handle TLS, check the roles of callers,
+//! and divide the memory budget.
+//!
+//! Invariants:
+//!
+//! * A proxy is an ordinary client of the cluster, and stores nothing. Several proxies can run side by side.
+//! * A proxy acts under its own identity, so no caller gets more rights in the cluster than the proxy has.
+//! * A write whose outcome is unknown is not reported as refused. In etcd's API, it is reported as a timeout.
+//! * The limits on connections, calls and large buffers are derived from one memory budget.
 
 mod body_worker;
 mod budget;

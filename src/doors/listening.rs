@@ -1,4 +1,8 @@
-//! The threads of a door, and the loop that accepts its connections.
+//! Accepts client connections for the etcd proxy and the gateway, and creates their threads.
+//!
+//! The number of connections is limited, so unused connections could lock out new clients. Each connection therefore
+//! holds a *slot*. When all slots are taken, a connection that has sent nothing yet is closed to free its slot. If
+//! there is no such connection, the idle connections are closed.
 
 use crate::disconnects::Disconnects;
 use margay_client::clock::now_ns;
@@ -13,14 +17,15 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-/// The pause between two looks at whether to stop, and after an accept that failed.
+/// The interval between two checks of whether to shut down. Also the pause after a failed accept, and the longest wait
+/// for a slot to be freed.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
-/// The pause between two warnings that connections are not taken.
+/// The minimum time between two warnings about failed accepts.
 const WARNING_PAUSE_NS: u64 = 10_000_000_000;
-/// A connection that has begun no call for this long makes way when all places are taken.
+/// A connection counts as idle if it has no call in progress and has started none for this long.
 const IDLE_NS: u64 = 5_000_000_000;
-/// The pause between two searches for such connections.
+/// The minimum time between two searches for idle connections.
 const SEARCH_PAUSE_NS: u64 = 1_000_000_000;
 
 pub(crate) fn new_runtime() -> io::Result<Runtime> {
@@ -28,7 +33,7 @@ pub(crate) fn new_runtime() -> io::Result<Runtime> {
     builder.enable_all().max_blocking_threads(2).build()
 }
 
-/// A thread for tasks. It ends when the sender is dropped.
+/// Starts a thread with its own Tokio runtime. The thread ends when the returned sender is dropped.
 pub(crate) fn new_thread(name: &str) -> io::Result<(Handle, oneshot::Sender<()>)> {
     let (runtime, (running, ended)) = (new_runtime()?, oneshot::channel());
     let handle = runtime.handle().clone();
@@ -37,14 +42,14 @@ pub(crate) fn new_thread(name: &str) -> io::Result<(Handle, oneshot::Sender<()>)
     Ok((handle, running))
 }
 
-/// Whether a connection is in use.
+/// Tracks whether a connection is in use.
 #[derive(Debug)]
 pub(crate) struct Activity {
     calls: Arc<()>,
     last_call_ns: AtomicU64,
 }
 
-/// A call that is under way.
+/// Marks a call as in progress until the guard is dropped.
 #[derive(Debug)]
 pub(crate) struct CallGuard {
     _calls: Arc<()>,
@@ -73,15 +78,16 @@ impl Activity {
     }
 }
 
-/// The places for connections.
+/// Limits the number of open connections, and evicts unused connections when the limit is reached.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlots {
     count: usize,
     free: Arc<Semaphore>,
-    /// The connections that have not sent a byte yet. The oldest makes way for a new one.
+    /// Has one subscriber for each connection that has not sent a byte yet. `crowded` evicts the oldest of those
+    /// connections.
     silent: watch::Sender<()>,
     crowded: Notify,
-    /// Wakes all connections, so that the idle ones end.
+    /// Wakes all connections, so that the idle ones close themselves.
     search: Notify,
     searched_ns: AtomicU64,
     disconnects: Disconnects,
@@ -100,7 +106,7 @@ impl ConnectionSlots {
         })
     }
 
-    /// The name, the description and the value of each of their metrics.
+    /// Returns the name, the description and the value of each connection metric.
     pub(crate) fn counts(&self) -> [(&'static str, &'static str, usize); 2] {
         [
             (
@@ -121,7 +127,7 @@ impl ConnectionSlots {
         &self.disconnects
     }
 
-    /// Closes the silent connections, and waits for the end of the others.
+    /// Closes the connections that have sent nothing yet, and waits until all other connections have ended.
     pub(crate) async fn drain(&self) {
         self.silent.send_replace(());
         let _ = self
@@ -130,7 +136,7 @@ impl ConnectionSlots {
             .await;
     }
 
-    /// Waits until this connection is idle while a new one lacks a place.
+    /// Completes when the connection with this `activity` is found idle while a new connection needs a slot.
     pub(crate) async fn await_eviction(&self, activity: &Activity) {
         self.search.notified().await;
         while !activity.is_idle() {
@@ -138,11 +144,13 @@ impl ConnectionSlots {
         }
     }
 
+    /// Takes a slot for a new connection, and evicts unused connections if necessary. Returns `None` if no slot becomes
+    /// free in time.
     async fn take(&self) -> Option<OwnedSemaphorePermit> {
         if let Ok(slot) = Arc::clone(&self.free).try_acquire_owned() {
             return Some(slot);
         }
-        // Those that were accepted just before may have their first bytes by now.
+        // Let the connections that were just accepted see their first bytes, so that they do not count as silent.
         yield_now().await;
         if self.silent.receiver_count() > 0 {
             self.crowded.notify_one();
@@ -158,7 +166,8 @@ impl ConnectionSlots {
             .ok()
     }
 
-    /// Waits for the first byte of a connection. No protocol times a connection before that.
+    /// Waits for the first byte of a connection, and returns whether it arrived. The timeouts of the protocols start
+    /// only after that byte.
     async fn await_first_byte(
         &self,
         socket: &TcpStream,
@@ -180,8 +189,8 @@ impl ConnectionSlots {
     }
 }
 
-/// Gives each connection a task, which holds one of the places. One that finds no place is closed at once, and one that
-/// says nothing after `first_byte_timeout`.
+/// Accepts connections forever, and runs `serve` for each in a task that holds a slot. A connection is closed if it
+/// gets no slot, or if it sends nothing within `first_byte_timeout`.
 pub(crate) async fn accept<F: Future<Output: Send> + Send + 'static>(
     listener: TcpListener,
     slots: Arc<ConnectionSlots>,

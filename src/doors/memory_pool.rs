@@ -1,21 +1,24 @@
-//! A part of the budget, which large requests and answers share.
+//! Limits the total memory that large requests and responses use.
+//!
+//! A pool only counts bytes, and allocates nothing. Each request or response has a `Reservation`, which its owner
+//! resizes to match its buffers. A reservation fails to grow if the pool would exceed its limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::Notify;
 
-/// A request or an answer up to this size takes nothing of a room, so large ones cannot shut it out. The number of
-/// calls bounds these.
+/// The number of bytes in each reservation that do not count against the pool, so that large messages cannot starve
+/// small ones. The memory of small messages is bounded by the limit on the number of calls.
 pub(crate) const SMALL_BYTES_MAX: usize = 32 << 10;
-/// No request or answer is larger, whatever the budget is. Clients of gRPC take less than 2 GiB.
+/// The maximum size of a request or response, whatever the budget is. gRPC clients only accept messages below 2 GiB.
 pub(crate) const RESERVATION_BYTES_MAX: usize = 2_047 << 20;
 
-/// Why a share cannot grow.
+/// The reason why a reservation cannot grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReserveError {
-    /// It would not fit into the empty room.
+    /// The size exceeds `RESERVATION_BYTES_MAX`, or would not fit even if the pool were empty.
     TooLarge,
-    /// Others have the room.
+    /// Other reservations currently hold too much of the pool.
     Exhausted,
 }
 
@@ -38,7 +41,7 @@ impl MemoryPool {
         }))
     }
 
-    /// Waits until somebody lacks room.
+    /// Waits until a reservation fails to grow because the pool is exhausted.
     #[cfg(feature = "etcd")]
     pub(crate) async fn await_contention(&self) {
         self.0.refused.notified().await;
@@ -48,7 +51,8 @@ impl MemoryPool {
         self.reserve_copies(1)
     }
 
-    /// A share for bytes that will be in memory this many times at once: as they came, decoded, and encoded again.
+    /// Returns an empty reservation whose bytes count `copies` times. A message can be in memory in several forms at
+    /// once: as received, decoded, and encoded again.
     pub(crate) fn reserve_copies(&self, copies: usize) -> Reservation {
         Reservation {
             pool: self.clone(),
@@ -66,7 +70,7 @@ impl MemoryPool {
     }
 }
 
-/// What one request or answer uses, until this is dropped.
+/// The memory that one request or response holds in a pool. Dropping the reservation releases the memory.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     pool: MemoryPool,
@@ -110,7 +114,8 @@ impl Reservation {
         self.resize(self.bytes.saturating_add(bytes))
     }
 
-    /// Counts memory that is in use already, even beyond the limit.
+    /// Sets the size of the reservation, even if the pool then exceeds its limit. Use it for memory that is already
+    /// allocated.
     pub(crate) fn force(&mut self, bytes: usize) {
         let (had, needs) = (self.cost(self.bytes), self.cost(bytes));
         if had != needs {

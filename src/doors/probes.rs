@@ -1,4 +1,5 @@
-//! Answers probes in plain text on a port that has TLS. A kubelet or a balancer shows no certificate.
+//! Answers health probes in plain HTTP on a port that otherwise uses TLS. A kubelet or a load balancer presents no
+//! client certificate.
 
 use crate::tls::HANDSHAKE_TIMEOUT;
 use bytes::Bytes;
@@ -13,10 +14,11 @@ use std::future::ready;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The least that the library allows.
+/// The buffer size for the head of a request. This is the minimum that hyper allows.
 const HEAD_BYTES_MAX: usize = 8 << 10;
 
-/// Returns the socket if it begins a handshake. Otherwise answers one request, with the status of a probe and no text.
+/// Returns the socket if the client starts a TLS handshake. Otherwise answers one plain HTTP request, and returns
+/// `None`. The response has no body, and has the status that `probe` returns, or else 400.
 pub(crate) async fn answer_if_plain(
     socket: TcpStream,
     probe: impl Fn(&Uri) -> Option<StatusCode>,
@@ -35,7 +37,7 @@ pub(crate) async fn answer_if_plain(
         .keep_alive(false)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(socket), service);
-    // An error is the client's.
+    // Errors are caused by the client, and can be ignored.
     let _ = timeout(HANDSHAKE_TIMEOUT, Box::pin(served)).await;
     None
 }

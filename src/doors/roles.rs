@@ -1,7 +1,9 @@
-//! Gives each caller of a door just what the cluster grants to the name in its certificate.
+//! Restricts each caller of a proxy to the roles that the cluster grants to the caller's *principal*, which is the name
+//! in its certificate.
 //!
-//! The door asks the nodes in turn for the grants, twice a second. It still acts as its own principal, so nobody gets
-//! more than that has. A door that reaches no node goes by the last grants that it knows, as a node does.
+//! The cluster sees only the proxy's own principal, so the proxy must check its callers itself. For the same reason, no
+//! caller gets more rights than the proxy has. The proxy fetches the grants twice a second, from one node after the
+//! other. If it reaches no node, it keeps using the last grants that it knows, as a node does.
 
 use margay_client::clock::now_ns;
 use margay_client::operator::{Deadline, Line, OperatorError, ask_cluster};
@@ -17,14 +19,14 @@ use tokio::sync::watch;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The log tells of each so many failures in a row.
+/// A warning is logged each time this many polls in a row have failed.
 const FAILURES_PER_WARNING: u64 = 30;
-/// The members are read again after so many turns.
+/// The cluster map, which lists the nodes, is fetched again after this many polls.
 const MAP_TURNS: usize = 23;
-/// After a denial is logged, others are not for this time.
+/// The minimum time between two log lines about denied access.
 const DENIALS_PAUSE_NS: u64 = 1_000_000_000;
 
-/// The grants of a cluster, kept up to date.
+/// A copy of the roles that a cluster grants to its principals. A background thread keeps the copy up to date.
 #[derive(Debug)]
 pub struct Roles {
     grants: watch::Sender<Grants>,
@@ -34,35 +36,38 @@ pub struct Roles {
 #[derive(Debug, Default)]
 struct Grants {
     table: AccessTable,
-    /// The forced recoveries of group 0 before that table. After one, the revisions may be lower.
+    /// The number of forced recoveries that the metadata group (group 0) had gone through when `table` was read. A
+    /// forced recovery can lower the table's revision.
     recovery_count: usize,
-    /// Those that all nodes name which answer. So a name that is taken off counts no more from the first restart on.
+    /// The principals that every responding node has configured as an administrator. A name that is removed from the
+    /// configuration thus loses its rights as soon as the first node has restarted.
     administrators: Vec<String>,
 }
 
-/// The holder of a certificate.
+/// A caller, identified by the name in its certificate.
 #[derive(Debug)]
 pub(crate) struct Principal {
-    /// Empty if the certificate has no name. No grant has such a principal.
+    /// The name in the certificate. It is empty if the certificate has no name, and then matches no grant.
     name: String,
     roles: Arc<Roles>,
 }
 
-/// The nodes of the cluster, however they come and go.
+/// Polls the nodes in turn for the grants, and follows the nodes that join and leave the cluster.
 struct GrantPoller {
     cluster: ClusterId,
     endpoints: Vec<String>,
     members: Vec<String>,
-    /// Those that have answered their last turn, each with its administrators.
+    /// The nodes that answered their latest poll, by address. Each has its connection, and the administrators that it
+    /// reported.
     lines: BTreeMap<String, (Line, Vec<String>)>,
     turn: usize,
 }
 
 impl Roles {
-    /// Reads the grants from the cluster at these endpoints, and follows them on a thread of its own.
+    /// Reads the grants from the cluster at these endpoints, and starts a thread that keeps them up to date.
     ///
     /// # Errors
-    /// No node has told them in time.
+    /// Fails if no node returns the cluster map and the grants within `timeout`.
     pub fn follow(endpoints: Vec<String>, timeout: Duration) -> Result<Arc<Self>, OperatorError> {
         let deadline = Deadline::after(timeout);
         let map = ask_cluster(&endpoints, &MapRequest, deadline)?;
@@ -134,7 +139,7 @@ impl GrantPoller {
                 .history
                 .recoveries()
                 .len();
-            // Older grants are those of a node that is behind, or that a recovery has given up.
+            // Ignore older grants. They come from a node that is behind, or that a forced recovery has abandoned.
             if (recovery_count, table.revision) > before {
                 grants.send_modify(|it| (it.recovery_count, it.table) = (recovery_count, table));
             }
@@ -173,7 +178,7 @@ impl GrantPoller {
 }
 
 impl Principal {
-    /// Has it the role `backup`, whatever else it has?
+    /// Returns whether the principal was granted the role `backup` itself. A higher role does not count.
     #[cfg(feature = "etcd")]
     pub(crate) fn has_backup_role(&self) -> bool {
         self.roles
@@ -195,7 +200,8 @@ impl Principal {
         }
     }
 
-    /// Checks for a role; every role includes the lowest, `backup`. The error and the log say what is lacking.
+    /// Checks that the principal has at least `role` in the keyspace. Every role includes the lowest role, `backup`.
+    /// The error names the missing role, and is also logged, at a limited rate.
     pub(crate) fn require_role(&self, role: Role, keyspace: &str) -> Result<(), String> {
         if self.role_in(keyspace) >= Some(role) {
             return Ok(());
@@ -219,7 +225,7 @@ impl Principal {
         Err(text)
     }
 
-    /// Ends when it has less than this role.
+    /// Completes when the principal no longer has at least `role` in the keyspace.
     pub(crate) async fn falls_below(&self, role: Role, keyspace: &str) {
         let mut grants = self.roles.grants.subscribe();
         let _ = grants
@@ -227,7 +233,7 @@ impl Principal {
             .await;
     }
 
-    /// Ends when it has a lower role than at some time since the call.
+    /// Completes when the principal's role in the keyspace is lowered or revoked.
     #[cfg(feature = "etcd")]
     pub(crate) async fn loses_role(&self, keyspace: &str) {
         let (mut grants, mut before) = (self.roles.grants.subscribe(), None);

@@ -1,4 +1,5 @@
-//! TLS towards the clients of a door.
+//! Accepts TLS connections from the clients of the etcd proxy and the gateway, and detects when a client's certificate
+//! is no longer trusted.
 
 use crate::listening::new_thread;
 use margay_tls::{Chain, ClientCertificates, Failure, Store, unmapped};
@@ -12,20 +13,23 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// The time for a handshake of TLS. Then its connection is closed, and its place is free.
+/// The time limit for a TLS handshake. After it, the connection is closed, so that it stops counting against the
+/// connection limit.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// After a refused handshake is logged, others are only counted for this time. Connections look as often whether their
-/// authority is still trusted.
+/// After a refused handshake is logged, further refusals are only counted for this long. This is also the interval at
+/// which each connection checks that its certificate authority is still trusted.
 const REFUSALS_PAUSE: Duration = Duration::from_secs(2);
 
-/// What a client has shown, and the epoch of the credentials that have vouched for it.
+/// A client's certificate chain, and the epoch of the credentials that verified it. The epoch changes when an authority
+/// is removed from the trusted ones.
 pub(crate) struct VerifiedClient {
     pub(crate) chain: Chain,
     epoch: u64,
 }
 
-/// The name, the description and the value of each metric about the certificates of a process.
+/// Returns the name, the description and the value of each certificate metric. The metrics cover the certificates
+/// presented to callers, and those used towards the cluster.
 pub(crate) fn counts(for_callers: Option<&Store>) -> Vec<(&'static str, &'static str, usize)> {
     let own = margay_client::tls::default_store();
     let stores = || for_callers.into_iter().chain(own.as_deref());
@@ -51,19 +55,19 @@ pub(crate) fn counts(for_callers: Option<&Store>) -> Vec<(&'static str, &'static
     ]
 }
 
-/// Does handshakes on a thread of their own, so that they hold up no request or renewal.
+/// Runs TLS handshakes on a separate thread, so that they do not delay requests or renewals.
 pub(crate) struct Handshakes {
     store: Arc<Store>,
     protocols: &'static [&'static str],
     takes_tls12: bool,
     thread: Handle,
     _running: oneshot::Sender<()>,
-    /// The number of refusals since the pause after a line of the log began.
+    /// The number of handshakes refused in the current `REFUSALS_PAUSE`, including the refusal that was logged.
     refused: Arc<AtomicU64>,
 }
 
 impl Handshakes {
-    /// Starts the thread, if there are certificates.
+    /// Starts the handshake thread. Returns `None` if there is no certificate store, which means that TLS is off.
     pub(crate) fn start(
         store: Option<Arc<Store>>,
         protocols: &'static [&'static str],
@@ -83,7 +87,8 @@ impl Handshakes {
         })))
     }
 
-    /// Returns the connection with what its client has shown. Clients need certificates if there are authorities.
+    /// Performs the handshake, and returns the connection with the client's certificate chain. Clients must present a
+    /// certificate if trusted authorities are configured. Returns `None` if the handshake fails or times out.
     pub(crate) async fn accept(
         &self,
         socket: TcpStream,
@@ -102,7 +107,7 @@ impl Handshakes {
             }
             Err(error) => error,
         };
-        // Otherwise the client has only left.
+        // An error that is not a TLS error only means that the client disconnected, and is not logged.
         let cause = Failure::of(error.get_ref()?.downcast_ref()?, credentials.certificate());
         if self.refused.fetch_add(1, Ordering::Relaxed) == 0 {
             tracing::warn!(%client, "connection refused: {cause}");
@@ -117,7 +122,7 @@ impl Handshakes {
         None
     }
 
-    /// Ends when no authority vouches for this client any more.
+    /// Completes when the client's certificate chain is no longer trusted.
     pub(crate) async fn await_distrust(&self, mut client: VerifiedClient) {
         loop {
             sleep(REFUSALS_PAUSE).await;

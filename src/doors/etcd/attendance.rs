@@ -1,4 +1,10 @@
-//! Tells the store that a door is serving. Leases then expire on time, or get one more TTL after an outage.
+//! Reports to the store (the `kv` keyspace) that a door (the etcd proxy) is serving clients.
+//!
+//! While no door serves, clients cannot renew their leases. The store therefore gives a lease up to one more TTL after
+//! such an outage. To let leases expire on time otherwise, a door polls the store, and sends an `Attend` command
+//! whenever a lease is about to expire.
+//!
+//! *Log time* is the store's replicated clock. *Local time* is the clock of this process.
 
 use super::limits::LEADERLESS_TIMEOUT;
 use super::store::Store;
@@ -8,32 +14,37 @@ use margay_resources::kv::Attend;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// A third of the silence after which the store takes all doors for absent.
+/// The pause between two polls. It is a third of the time without `Attend` after which the store assumes that no door
+/// serves.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// The pause of a door that may only read. Each of its attempts goes into the audit log.
+/// The pause between two polls if the cluster denies access, as it does if the door may only read. It is long because
+/// each denied attempt goes into the audit log.
 const DENIED_PAUSE: Duration = Duration::from_mins(1);
 
-/// A door attends from this long before the first deadline.
+/// A door starts to send `Attend` this long before the earliest lease deadline.
 const LEAD_TIME_NS: u64 = 1_000_000_000;
 
-/// A door that has had no answer for this long has not served.
+/// If the store has not answered for this long, the door considers its service interrupted.
 const OUTAGE_NS: u64 = 1_250_000_000;
 
-/// A time in which this door has served without a break.
+/// A period in which this door has served without interruption.
 #[derive(Clone, Copy, Debug)]
 struct ServingPeriod {
-    /// The log time since which doors have served: this one, and those that served when it began.
+    /// The log time since which there was always a serving door. It includes the doors that were serving when this door
+    /// started.
     since_ns: u64,
-    /// The log time of its last command, and its own time before that. Log time never runs faster than its own.
+    /// The log time of this door's last `Attend`. `sent_ns` is the local time just before that command was sent. Log
+    /// time never runs faster than local time, so the two give an upper bound for the current log time.
     logged_ns: u64,
     sent_ns: u64,
-    /// Its own time of the last answer.
+    /// The local time of the store's last answer to a poll.
     answered_ns: u64,
 }
 
 impl ServingPeriod {
-    /// The store has answered again. `None` after a break.
+    /// Extends the period to a new answer from the store. Returns `None` if the gap since the previous answer counts as
+    /// an outage.
     fn continued(self, stored_since_ns: u64, answered_ns: u64) -> Option<Self> {
         (answered_ns - self.answered_ns < OUTAGE_NS).then_some(Self {
             since_ns: self.since_ns.min(stored_since_ns),
@@ -42,14 +53,15 @@ impl ServingPeriod {
         })
     }
 
-    /// Is a lease about to end, or has a door that has just begun told the store of a break?
+    /// Returns whether the door must send `Attend`. It must if a lease is about to expire. It also must if a newly
+    /// started door has made the store record an outage, although this door was serving.
     fn must_attend(&self, stored_since_ns: u64, due_ns: Option<u64>) -> bool {
         let soon_ns = self.logged_ns + (self.answered_ns - self.sent_ns) + LEAD_TIME_NS;
         stored_since_ns > self.since_ns || due_ns.is_some_and(|it| it <= soon_ns)
     }
 }
 
-/// Runs for ever.
+/// Polls the store, and sends `Attend` when necessary. Never returns.
 pub(super) async fn attend(store: &Store) {
     let mut period: Option<ServingPeriod> = None;
     loop {

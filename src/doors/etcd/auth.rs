@@ -1,4 +1,5 @@
-//! etcd's service for users and roles.
+//! Implements etcd's `Auth` service, which logs users in and manages users and roles. The accounts live in the store
+//! (the `kv` keyspace), whose state machine also checks the rights. The proxy hashes passwords and generates tokens.
 
 use super::failure::{
     Code, Failure, NO_AUTHENTICATION, NO_PERMISSION, NO_ROLE, NO_USER, NOT_FINALIZED, Result,
@@ -19,7 +20,7 @@ use margay_resources::kv::{
     Access, As, Authorize, Login, Manage, NAME_BYTES_MAX, Names, Permission, Permissions, Salt,
 };
 
-/// In the order of their numbers in etcd.
+/// The kinds of access, indexed by their numbers in etcd's protocol.
 const ACCESSES: [Access; 3] = [Access::Read, Access::Write, Access::ReadWrite];
 
 impl accounts::Permission {
@@ -35,7 +36,7 @@ impl accounts::Permission {
         }
     }
 
-    /// `None` for an unknown kind.
+    /// Converts the permission to the state machine's type. Returns `None` if its kind of access is unknown.
     pub(super) fn for_machine(&self) -> Option<Permission> {
         let access = *ACCESSES.get(usize::try_from(self.kind).ok()?)?;
         Some(Permission::new(
@@ -50,7 +51,8 @@ pub(super) async fn authenticate(
     access: StoreAccess<'_>,
     request: &PasswordRequest,
 ) -> Result<AuthenticateResponse> {
-    // Clients that were given a password go on without it after this answer.
+    // A store before version 3 of `kv` has no users. After the error "authentication is not enabled", clients that were
+    // given a password continue without it.
     access.require_version_3().await.map_err(|it| {
         if it == NOT_FINALIZED {
             NO_AUTHENTICATION
@@ -59,7 +61,7 @@ pub(super) async fn authenticate(
         }
     })?;
     let (store, sessions) = (access.store, access.store.sessions());
-    // No user has a longer name, or the empty one.
+    // No user has an overlong or an empty name, so an overlong name can be replaced by the empty one.
     let name = Some(request.name.as_str())
         .filter(|it| it.len() <= NAME_BYTES_MAX)
         .unwrap_or_default();
@@ -110,7 +112,7 @@ pub(super) async fn manage(access: StoreAccess<'_>, change: Manage<'_>) -> Resul
     })
 }
 
-/// Only a caller who may set a password can keep the door busy with one.
+/// Hashes a new password. Hashing is slow, so the caller's right to set passwords is checked first.
 async fn new_hash(access: StoreAccess<'_>, password: &str) -> Result<Vec<u8>> {
     access.authorize(Authorize::Root).await?;
     access.store.passwords.hash_new(password).await
@@ -160,7 +162,7 @@ pub(super) async fn enable(
     _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let enabled = manage(access, Manage::Enable).await?;
-    // Those doors cannot read the refusal, and so cannot tell their own operator.
+    // A proxy that predates users cannot decode the store's refusals, so it cannot log this warning itself.
     tracing::warn!(
         "users are enabled; a door that is too old for them answers only `request timed out` until it is upgraded"
     );
@@ -227,7 +229,7 @@ pub(super) async fn revoke_permission(
     .await
 }
 
-/// The header of an answer about accounts, and whether the store can have any.
+/// Returns the header for a response about accounts, and whether the store's version supports accounts.
 async fn header_and_account_support(
     access: StoreAccess<'_>,
 ) -> Result<(Option<ResponseHeader>, bool)> {
@@ -247,7 +249,8 @@ pub(super) async fn names(
     Ok(answer.value()??.into_iter().map(str::to_owned).collect())
 }
 
-/// All pages of users or roles.
+/// Returns the names of all users or all roles, read page by page. `after` builds the query for the names that follow a
+/// given name.
 pub(super) async fn all_names(
     access: StoreAccess<'_>,
     source: ReadSource<'_>,

@@ -1,4 +1,6 @@
-//! One call, from its head to its end: its caller, its place among the others, and its deadline.
+//! Runs one etcd call in the door (the etcd proxy), from its request headers to its last response. This file identifies
+//! the caller, checks its role, limits the number of concurrent calls, and enforces the client's deadline. The handlers
+//! of the methods are in other modules.
 
 use super::credential::Credential;
 use super::door_state::{Connection, DoorState};
@@ -34,7 +36,7 @@ use tokio::time::{sleep, timeout};
 
 pub(super) type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>>> + Send>>;
 
-/// The calls whose answer is a stream.
+/// The kinds of calls whose response is a stream.
 #[derive(Clone, Copy)]
 pub(super) enum StreamKind {
     Range,
@@ -45,16 +47,17 @@ pub(super) enum StreamKind {
     Snapshot,
 }
 
-/// A call that has just come.
+/// A call whose request headers have arrived.
 pub(super) struct Call {
     door_state: Arc<DoorState>,
-    /// A token has taken the place of its certificate's name.
+    /// The connection of the call. If the call carries a token, the token replaces the credential from the client's
+    /// certificate.
     connection: Connection,
     dialect: Dialect,
     reader: RequestReader,
-    /// The client would rather fail than wait for a leader.
+    /// Whether the client asked to fail, instead of waiting, while the keyspace has no leader.
     needs_leader: bool,
-    /// How long the client waits.
+    /// The timeout from the client's `grpc-timeout` header.
     client_timeout: Option<Duration>,
 }
 
@@ -98,6 +101,7 @@ impl Call {
         }
     }
 
+    /// Runs a unary call. `serve` turns the decoded request into the response.
     pub(super) async fn single<Q: Message, A: Message>(
         mut self,
         method: Method,
@@ -105,13 +109,13 @@ impl Call {
     ) -> Result<Response<Body>> {
         let (door_state, began_ns) = (Arc::clone(&self.door_state), now_ns());
         let (store, dialect) = (&door_state.store, self.dialect);
-        // A large range of gRPC is encoded while it is sent.
+        // A large gRPC range response is encoded while it is sent, so it is in memory only once.
         let is_once =
             dialect == Dialect::Grpc && TypeId::of::<A>() == TypeId::of::<RangeResponse>();
         let mut reservation = store
             .pool
             .reserve_copies(if is_once { 1 } else { dialect.copies() });
-        // Most deadlines are beyond the door's own, and need no timer.
+        // Most client timeouts are longer than the door's own timeout, and need no timer.
         let client_timeout = self
             .client_timeout
             .filter(|it| *it < store.settings.timeout);
@@ -180,7 +184,9 @@ impl Call {
         self.single(method, serve).await
     }
 
-    /// It may wait for long, so it counts as a watch. Its task outlives the call, to tidy up after a client that goes.
+    /// Runs a `Lock` or `Campaign` call. The call may wait for a long time, so it counts against the limit on watch
+    /// streams. It runs in a task that outlives the call, so that the candidate's key is removed if the client
+    /// disconnects.
     pub(super) async fn campaign<A: Message + From<CampaignResponse>>(
         self,
         method: Method,
@@ -216,7 +222,7 @@ impl Call {
             };
             let campaign = async {
                 let entered = Candidate::enter(access, request).await;
-                // It has paid for the request.
+                // The reader holds the memory reservation of the request, which is not needed during the wait.
                 drop(reader);
                 entered?
                     .campaign(access, &door_state.hub, sender.closed())
@@ -311,8 +317,12 @@ impl Call {
         Ok(response)
     }
 
-    /// Clients of JSON take the status 200 without a time to live for the end of their lease. So the head of the
-    /// response waits for the first renewal, and nothing may end the stream before that answer.
+    /// Renews the first lease of a JSON keep-alive stream before the response headers are sent. Returns `None` if the
+    /// client sends no request.
+    ///
+    /// JSON clients treat a response with status 200 and without a TTL as the expiry of their lease. So the status must
+    /// not be sent before the first renewal has succeeded, and nothing may end the stream before that renewal is
+    /// reported.
     async fn renew_first(&mut self) -> Result<Option<LeaseResponse>> {
         let Some(LeaseId { id }) = timeout(STALL_TIMEOUT, self.reader.next())
             .await
@@ -377,7 +387,8 @@ impl Call {
         }
     }
 
-    /// The caller by name, for a call that may outlast its token.
+    /// Returns the caller's credential, with a token replaced by the name of its user. A long call needs the name,
+    /// because the token may expire during the call.
     async fn user(&mut self) -> Result<Credential> {
         let (store, credential) = (&self.door_state.store, &self.connection.credential);
         let user = match credential {
@@ -402,7 +413,7 @@ impl Call {
             && let Err(denied) =
                 required_roles::require_role(principal, method, &store.settings.keyspace)
         {
-            // `etcdctl endpoint health` takes a denial for health.
+            // `etcdctl endpoint health` treats "permission denied" as healthy, so a health problem takes precedence.
             return store.require_health().and(Err(denied));
         }
         match self.needs_leader && store.situation().is_none() {
@@ -413,7 +424,7 @@ impl Call {
 
     async fn request<Q: Message>(&mut self) -> Result<Q> {
         let mut request = pin!(self.reader.read_unary(&self.door_state.worker));
-        // Nearly every request has come with its head, and needs no timer.
+        // Nearly every request arrives together with its headers, and needs no timer.
         if let Some(request) = request.as_mut().now_or_never() {
             return request;
         }
@@ -423,7 +434,8 @@ impl Call {
     }
 }
 
-/// Waits for what ends all streams. Their clients go on at another door, or with the new keyspace.
+/// Waits until all streams must end, because the door is stopping or has reconnected to its keyspace, which may be a
+/// new one. The clients then open new streams, at this door or another.
 async fn interruption(door_state: &DoorState) -> Failure {
     let mut stopping = door_state.stopping.subscribe();
     tokio::select! {
@@ -444,7 +456,7 @@ fn code_of<T>(result: &Result<T>) -> Option<Code> {
     result.as_ref().err().map(|it| it.code)
 }
 
-/// Reads the header `grpc-timeout`: a number and a unit.
+/// Parses the header `grpc-timeout`, which is a number followed by a unit.
 fn read_timeout(value: &[u8]) -> Option<Duration> {
     let (unit, digits) = value.split_last()?;
     let unit = match unit {

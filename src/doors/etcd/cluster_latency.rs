@@ -1,9 +1,10 @@
-//! Stretches the timeouts of a door for a cluster whose nodes are far apart.
+//! Lengthens the timeouts of a door (the etcd proxy) for a cluster whose nodes are far apart.
 //!
-//! A door gives up a silent leader quickly, so that renewals reach the next leader before the shortest lease ends. But
-//! at a round trip of 300 ms, opening a connection with TLS takes longer than that, and the door would never reach a
-//! distant leader. Operators state the distance of their nodes by the election timeout, which is at least five round
-//! trips. The door reads it once, at its start, and never waits for less than that.
+//! A door gives up on a silent leader quickly, so that lease renewals reach the next leader before the shortest lease
+//! expires. But at a round trip of 300 ms, opening a TLS connection takes longer than that timeout, and the door would
+//! never reach a distant leader. The cluster's election timeout indicates the distance, because operators set it to at
+//! least five round trips. The door reads the election timeout once, at startup, and waits at least that long for a
+//! silent leader.
 
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_wire::admin::TimingRequest;

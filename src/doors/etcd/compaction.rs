@@ -1,4 +1,5 @@
-//! Compacts the store by age, as etcd's `--auto-compaction-retention` does. Several doors may do so side by side.
+//! Periodically compacts the old history of the `kv` keyspace, like etcd's `--auto-compaction-retention`. Several
+//! proxies may compact the same keyspace concurrently.
 
 use super::failure::COMPACTED;
 use super::settings::Retention;
@@ -10,12 +11,12 @@ use std::future::pending;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The revision is noted so often within the time that is kept.
+/// The number of times that the current revision is sampled during one retention period.
 const SAMPLES: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const REVISIONS_PAUSE: Duration = Duration::from_mins(5);
 
-/// Runs for ever.
+/// Compacts the history according to the configured retention, if there is one. Never returns.
 pub(super) async fn compact(store: &Store) {
     let (pause, samples_kept, revisions_kept) = match store.settings.retention {
         None => pending().await,

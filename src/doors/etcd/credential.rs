@@ -1,20 +1,20 @@
-//! The identity that a caller has presented to the door: nothing, a token, or a name.
+//! The identity that a caller has presented to the etcd proxy: nothing, a token, or a user name.
 
 use margay_resources::kv::{Caller, TokenHash};
 use std::sync::Arc;
 
-/// What a call has shown.
+/// The identity that a call has presented. This is an owned form of `Caller`.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Credential {
     #[default]
     Nothing,
     Token(TokenHash),
-    /// From a certificate, or from a token that was valid a moment ago.
+    /// A user name, taken from a certificate or from a token that was valid when it was checked.
     Name(Arc<str>),
 }
 
 impl Credential {
-    /// `None` for the door itself.
+    /// Returns the credential of `caller`, or `None` if the caller is the proxy itself (`Caller::Owner`).
     pub(super) fn of(caller: Caller<'_>) -> Option<Self> {
         match caller {
             Caller::Anonymous => Some(Self::Nothing),

@@ -1,4 +1,4 @@
-//! The state that all calls of a door share, and the state that the calls of one connection share.
+//! The state that all calls of a door (the etcd proxy) share, and the state that the calls of one connection share.
 
 use super::credential::Credential;
 use super::lease::Renewal;
@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::{Mutex, Notify, Semaphore, mpsc, watch};
 
-/// Everything that serves calls.
+/// The state that all calls of a door share.
 pub(super) struct DoorState {
     pub(super) store: Store,
     pub(super) hub: Hub,
@@ -24,7 +24,8 @@ pub(super) struct DoorState {
     pub(super) worker: BodyWorker,
     pub(super) slots: Arc<ConnectionSlots>,
     pub(super) unread: UnreadCounter,
-    /// These pay for the requests that wait in streams. Nothing else can take the room of renewals.
+    /// The memory for requests that are queued in watch streams. Lease renewals have a separate pool, `lease_backlogs`,
+    /// so that other requests cannot starve them.
     pub(super) watch_backlogs: MemoryPool,
     pub(super) lease_backlogs: MemoryPool,
     calls_max: usize,
@@ -35,28 +36,30 @@ pub(super) struct DoorState {
     pub(super) lease_streams: Arc<Semaphore>,
 }
 
-/// What an address of a door serves.
+/// The purpose of an address on which the door listens.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Port {
     Calls,
-    /// Only metrics and probes, and without TLS.
+    /// The address serves only metrics and health probes, without TLS.
     Metrics,
 }
 
-/// What a call knows of its connection.
+/// The information that a call has about its connection.
 #[derive(Clone)]
 pub(super) struct Connection {
     pub(super) own_address: SocketAddr,
     pub(super) port: Port,
-    /// Closes it.
+    /// Notifying this closes the connection.
     pub(super) hang_up: Arc<Notify>,
     pub(super) unread: UnreadCounter,
     pub(super) throttle: Throttle,
-    /// Its logins take turns, so that many of them hold up no other connection.
+    /// Serialises the logins of this connection, so that a flood of them does not delay the logins of other
+    /// connections.
     pub(super) login: Arc<Mutex<()>>,
-    /// The name in its certificate.
+    /// The etcd user that the client's certificate names, if the door accepts certificates as logins.
     pub(super) credential: Credential,
-    /// The same name, if the roles of the cluster hold for callers.
+    /// The client's identity for checks of cluster roles, taken from its certificate. `None` if the door does not check
+    /// the roles of its callers.
     pub(super) principal: Option<Arc<Principal>>,
 }
 

@@ -1,7 +1,8 @@
-//! The services for locks and elections. A lock is an election without a value.
+//! Implements etcd's `Lock` and `Election` services. A lock is an election without a value.
 //!
-//! Each candidate has the key `NAME/LEASE`, which ends with its lease. The oldest key leads. Libraries that do this by
-//! themselves use the same keys, so both kinds of client can share a lock.
+//! Each candidate puts the key `NAME/LEASE`, which is deleted when its lease expires. The keys form a queue, and the
+//! candidate with the oldest key is the leader. Client libraries that implement locks themselves use the same keys, so
+//! both kinds of client can share a lock.
 
 use super::failure::{COMPACTED, Code, Failure, GONE, Result, TOO_LARGE, TOO_MANY};
 use super::protocol::ResponseWriter;
@@ -21,17 +22,17 @@ use margay_resources::kv::{
 };
 use tokio::time::sleep;
 
-/// The time to live of the lease that a candidate gets if it brings none.
+/// The TTL of the lease that is granted to a candidate whose request names no lease.
 const TTL_SECONDS: u64 = 60;
 
-/// A call that has put its key.
+/// A `Lock` or `Campaign` call that has put its key into the queue.
 pub(super) struct Candidate {
     name: Bytes,
     key: Bytes,
     lease: i64,
-    /// The revision of its put.
+    /// The revision at which this call put the key.
     entered: i64,
-    /// Otherwise an earlier call with this lease has made the key.
+    /// Whether this call created the key. If not, an earlier call with the same lease created it.
     is_new: bool,
 }
 
@@ -65,7 +66,7 @@ impl Candidate {
         })
     }
 
-    /// Waits until it leads. When its client `has_gone`, it leaves the queue.
+    /// Waits until this candidate is the leader. If the wait fails or `has_gone` completes, tries to leave the queue.
     pub(super) async fn campaign(
         self,
         access: StoreAccess<'_>,
@@ -77,7 +78,7 @@ impl Candidate {
             () = has_gone => Err(GONE),
         };
         if led.is_err() {
-            // If this fails, the key ends with its lease.
+            // If leaving fails, the key is still deleted when its lease expires.
             let _ = Box::pin(self.leave(access)).await;
         }
         let (
@@ -106,7 +107,8 @@ impl Candidate {
             let Some(ahead) = &position.ahead else {
                 return Ok(position);
             };
-            // Only the next in the queue wakes when one leaves.
+            // Watch only the predecessor and the own key, so that a candidate that leaves does not wake the whole
+            // queue.
             let keys = [&ahead.key, &self.key].map(|it| (it.clone(), Bytes::new()));
             next_change(access.store, hub, keys.into(), position.revision).await?;
         }
@@ -129,8 +131,11 @@ impl Candidate {
         })
     }
 
-    /// Deletes the key, unless another call with this lease may have been told that it leads. A later one has put the
-    /// key again. An earlier one cannot have led while a key is ahead.
+    /// Deletes the key, unless another call with the same lease may have been reported as the leader.
+    ///
+    /// Such calls share the key. A later call has put the key again, so the key is deleted only if it is unmodified. If
+    /// an earlier call created the key, it is deleted only while another key is ahead, because the earlier call cannot
+    /// have been the leader then.
     async fn leave(&self, access: StoreAccess<'_>) -> Result<()> {
         let ahead = match self.is_new {
             true => None,
@@ -149,11 +154,11 @@ impl Candidate {
     }
 }
 
-/// How a candidate stood at a revision.
+/// A candidate's position in the queue at some revision.
 struct QueuePosition {
     revision: u64,
     created: i64,
-    /// The one before it in the queue.
+    /// The key directly ahead in the queue, or `None` if the candidate is the leader.
     ahead: Option<KeyValue>,
 }
 
@@ -198,7 +203,7 @@ pub(super) async fn proclaim(
     }
 }
 
-/// The request has no value.
+/// Gives up the leadership. A resign request has the layout of a `ProclaimRequest` without the value.
 pub(super) async fn resign(
     access: StoreAccess<'_>,
     request: ProclaimRequest,
@@ -231,7 +236,7 @@ pub(super) async fn leader(
     Ok(LeaderResponse { header, kv })
 }
 
-/// Tells of the leader, and of each later leader and value.
+/// Streams the current leader to the client, and then each change of the leader or of its value.
 pub(super) async fn observe(
     access: StoreAccess<'_>,
     hub: &Hub,
@@ -277,7 +282,7 @@ pub(super) async fn observe(
     }
 }
 
-/// The keys of an election, the oldest first.
+/// Returns the request that reads the keys of an election, oldest first.
 fn candidates(name: &[u8]) -> RangeRequest {
     RangeRequest {
         key: [name, b"/"].concat().into(),
@@ -287,7 +292,8 @@ fn candidates(name: &[u8]) -> RangeRequest {
     }
 }
 
-/// The revision that was read, and its pairs. Whoever waits for a leader of its own also waits for that of the store.
+/// Reads a range, and returns the revision that was read and the keys. Retries while the keyspace is unavailable or
+/// overloaded, because a client that waits for an election should also outlast such an outage.
 async fn read_with_retry(
     access: StoreAccess<'_>,
     request: &RangeRequest,

@@ -1,4 +1,5 @@
-//! Why a call fails, in gRPC's codes and etcd's words. Clients match those words exactly.
+//! The errors of etcd calls, each with a gRPC status code and a message. Clients compare the messages as strings, so
+//! those that etcd also has must match etcd's text exactly.
 
 use crate::memory_pool::ReserveError;
 use hyper::StatusCode;
@@ -8,7 +9,7 @@ use std::borrow::Cow;
 
 pub(super) type Result<T> = std::result::Result<T, Failure>;
 
-/// The status codes of gRPC that a door uses.
+/// The gRPC status codes that the etcd proxy uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Code {
     Canceled = 1,
@@ -48,7 +49,8 @@ impl Code {
 pub(super) struct Failure {
     pub(super) code: Code,
     pub(super) message: Cow<'static, str>,
-    /// Whether it is the nodes that lack space, and not the store.
+    /// Whether the failure is a lack of space on the cluster's nodes, as opposed to the keyspace reaching its own size
+    /// limit.
     pub(super) are_nodes_full: bool,
 }
 
@@ -167,7 +169,8 @@ impl From<Denial> for Failure {
 }
 
 impl From<ClientError> for Failure {
-    /// Only `request timed out` may stand for a command that was applied.
+    /// Converts an error of the cluster client. If the command may have been applied, the result must be
+    /// `request timed out`, because the other errors imply that it was not.
     fn from(error: ClientError) -> Self {
         if error.conclusion() == Conclusion::Unknown {
             TIMED_OUT

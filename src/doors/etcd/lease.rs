@@ -1,4 +1,5 @@
-//! Leases. The renewals of all clients share commands.
+//! Implements etcd's `Lease` service. The renewals of all clients go through one queue, and `renew` batches them into
+//! shared commands to the store (the `kv` keyspace).
 
 use super::credential::Credential;
 use super::failure::{Failure, GONE, Result};
@@ -21,17 +22,19 @@ use margay_resources::kv::{
 };
 use tokio::sync::mpsc;
 
-/// Renewals that are sent together. As many more may wait, and a stream may have as many without an answer.
+/// The maximum number of renewals that are sent to the store at once. It is also the capacity of the queue, and the
+/// limit on the unanswered renewals of one stream.
 pub(super) const UNDER_WAY_MAX: usize = RENEWAL_COMMANDS_MAX * RENEWALS_MAX;
 
-/// A renewal that waits for its command.
+/// A lease renewal that is queued for the next batch.
 pub(super) struct Renewal {
     id: i64,
     credential: Credential,
     answers: mpsc::UnboundedSender<RenewalResult>,
 }
 
-/// What became of a renewal. It is small, because a client that does not read leaves thousands.
+/// The outcome of a renewal. The failure is boxed to keep the type small, because thousands of outcomes can pile up for
+/// a client that does not read.
 type RenewalResult = std::result::Result<RenewedLease, Box<Failure>>;
 
 struct RenewedLease {
@@ -40,14 +43,14 @@ struct RenewedLease {
     revision: u64,
 }
 
-/// The renewals of one stream, which are answered in their order.
+/// Handles the renewals of one keep-alive stream, and answers them in order.
 pub(super) struct Renewer<'a> {
     store: &'a Store,
     renewals: &'a mpsc::Sender<Renewal>,
     credential: &'a Credential,
     sender: mpsc::UnboundedSender<RenewalResult>,
     answers: mpsc::UnboundedReceiver<RenewalResult>,
-    /// Bounds that channel.
+    /// The number of unanswered renewals. Limiting this number bounds the `answers` channel.
     under_way: usize,
 }
 
@@ -75,7 +78,8 @@ impl<'a> Renewer<'a> {
         self.response(answer)
     }
 
-    /// Serves the stream. A client renews all its leases at once, and need not wait for one answer before the next.
+    /// Serves a keep-alive stream. Requests are pipelined, because a client renews all its leases at once and need not
+    /// wait for one response before it sends the next request.
     pub(super) async fn keep_alive(
         mut self,
         reader: &mut RequestReader,
@@ -219,7 +223,8 @@ pub(super) async fn leases(
     Ok(LeaseLeasesResponse { header, leases })
 }
 
-/// The id of each lease, in ascending order. Its time to live is 0 if the store is too old to tell.
+/// Returns the id and the TTL of each lease, in ascending order of ids. The TTL is 0 if the store's version is too old
+/// to report it.
 pub(super) async fn all(
     access: StoreAccess<'_>,
     source: ReadSource<'_>,
@@ -244,11 +249,12 @@ pub(super) async fn all(
     Ok(leases)
 }
 
-/// Sends all renewals that wait at once, in as few commands as hold them, for as long as any can come.
+/// Repeatedly takes the queued renewals, and sends them concurrently in as few commands as possible. Returns when the
+/// queue is closed.
 pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) {
     let mut batch = Vec::new();
     while renewals.recv_many(&mut batch, UNDER_WAY_MAX).await > 0 {
-        // A lease whose client has gone must not be prolonged after an outage.
+        // Renewals wait in the queue during an outage. A lease must not be extended if its client has left meanwhile.
         batch.retain(|it: &Renewal| !it.answers.is_closed());
         let commands = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_all(store, it))).await;
         for (at, renewal) in batch.drain(..).enumerate() {

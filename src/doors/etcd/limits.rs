@@ -1,15 +1,21 @@
-//! The limits of a door. Those of the store itself are in the machine `kv`.
+//! The limits and timeouts of a door (the etcd proxy). The limits of the store (the keyspace behind the door) are
+//! defined by the state machine `kv`.
+//!
+//! The *budget* is the memory that all callers of the door may use together. Each `*_DIVISOR` gives one purpose a
+//! fraction of the budget. A *backlog* is the requests that a client has sent on a stream and that the door has not
+//! processed yet.
 
 use std::time::Duration;
 
 pub(super) use crate::memory_pool::SMALL_BYTES_MAX;
 
-/// The limits of one request, from the two flags that etcd has for them.
+/// The limits of one request. They correspond to etcd's flags `--max-request-bytes` and `--max-txn-ops`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestLimits {
-    /// A larger write gets `request is too large`.
+    /// The maximum size of a write. A larger write gets `request is too large`.
     pub(super) write_bytes: usize,
-    /// Comparisons or operations of one branch. A nested transaction gets what its parent has left.
+    /// The maximum number of comparisons in a transaction, and of operations in each of its branches. A nested
+    /// transaction may use only the part of this limit that its parent has left.
     pub(super) operations: usize,
 }
 
@@ -19,120 +25,137 @@ impl RequestLimits {
         operations: 128,
     };
 
-    /// A larger message gets `ResourceExhausted`, as from etcd.
+    /// Returns the maximum size of a gRPC message. A larger message gets `ResourceExhausted`, as in etcd.
     pub(super) const fn message_bytes(self) -> usize {
         self.write_bytes.saturating_add(512 << 10)
     }
 
-    /// The same for its JSON, which is longer.
+    /// Returns the maximum size of a message in JSON, which is longer than the gRPC encoding.
     pub(super) const fn json_bytes(self) -> usize {
         self.message_bytes().saturating_mul(2)
     }
 
-    /// Values in the JSON of a request, or comparisons and operations in its transactions. Each takes a hundred times
-    /// the memory of its bytes, so more get `too many operations` before they are decoded.
+    /// Returns the maximum number of items in a request. An item is a JSON value, or a comparison or operation of a
+    /// transaction. A decoded item can take a hundred times the memory of its encoding, so a request with more items
+    /// gets `too many operations` before it is fully decoded.
     pub(super) fn items(self) -> usize {
         self.operations.saturating_mul(16).max(32_768)
     }
 }
 
-/// Transactions within each other. Each level takes a part of the stack.
+/// The maximum nesting depth of transactions. Each level uses stack space.
 pub(super) const TXN_DEPTH_MAX: usize = 128;
 
-/// What a client may send on a connection before the door has read it.
+/// The HTTP/2 flow control window: the bytes that a client may send on a connection before the door has read them.
 pub(super) const WINDOW_BYTES: u32 = 1 << 20;
 
-/// A stream of watches may be this far ahead of the door at any speed.
+/// The size up to which the backlog of a watch stream may grow without backpressure.
 pub(super) const BACKLOG_UNPACED_BYTES: usize = 4 << 20;
-/// Beyond that, its connection pauses this long for each further byte. A pause delays all streams, but no frame by more
-/// than the time of `WINDOW_BYTES`: a second.
+/// How long a connection stops reading for each byte that a backlog receives beyond `BACKLOG_UNPACED_BYTES`. The pause
+/// affects all streams of the connection. It delays a frame by at most the time for `WINDOW_BYTES`, which is a second.
 pub(super) const BACKLOG_BYTE_TIME: Duration = Duration::from_micros(1);
-/// A stream of watches or renewals that gets this far ahead ends, and its client opens another.
+/// The maximum backlog of a watch or keep-alive stream. A stream that exceeds it is ended, and its client opens
+/// another.
 pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
-/// The backlogs of each kind have this part of the budget to themselves, and room for two full ones at least.
+/// The budget divided by this is the memory for all watch backlogs, and separately for all keep-alive backlogs. Each of
+/// the two pools holds at least two full backlogs.
 pub(super) const BACKLOG_DIVISOR: usize = 64;
-/// After this many frames of open streams, a connection lets its calls take them.
+/// A connection yields after reading this many data frames that do not end their stream, so that its calls can consume
+/// them.
 pub(super) const FRAMES_PER_TURN: usize = 256;
-/// One read of HTTP/2. With the frames of a turn, that stays below the 2,000 at which the library ends a connection.
+/// The maximum size of one read from an HTTP/2 connection. The frames of one read plus `FRAMES_PER_TURN` stay below the
+/// 2,000 unread frames at which the HTTP/2 library closes a connection.
 pub(super) const READ_BYTES_MAX: usize = 17 << 10;
 
-/// About the memory of a value, a comparison or an operation that is decoded.
+/// The approximate memory of one decoded JSON value, comparison or operation.
 pub(super) const ITEM_BYTES: usize = 64;
-/// A request with more of them is decoded by another thread, like a large one.
+/// A JSON request with more values than this is decoded on the worker thread, like a large request.
 pub(super) const INLINE_ITEMS_MAX: usize = 512;
 
-/// Large requests and answers share this part of the budget. Without room, a request gets `too many requests`.
+/// The budget divided by this is the memory for large requests and responses. When it is used up, a request gets
+/// `too many requests`.
 pub(super) const POOL_DIVISOR: usize = 2;
-/// The same for events on their way to watchers. Without room, a watcher waits.
+/// The budget divided by this is the memory for events that are being sent to watchers. When it is used up, a watcher
+/// waits.
 pub(super) const WATCH_POOL_DIVISOR: usize = 4;
-/// When small answers that nobody reads take this part, their connections get `too many requests`.
+/// The budget divided by this is the limit for small responses that clients have not read. Above it, the connections
+/// with much unread data get `too many requests`.
 pub(super) const UNREAD_DIVISOR: usize = 16;
-/// The events that are fetched for all watchers have this part.
+/// The budget divided by this limits the events that the door fetches at once on behalf of all watchers.
 pub(super) const PULL_DIVISOR: usize = 8;
-/// The newest events have this part at most, and so have the keys of watchers.
+/// The budget divided by this limits the buffer of recent events, and separately the total size of the watched keys.
 pub(super) const RING_DIVISOR: usize = 16;
-/// An event is in memory as it was fetched, and encoded.
+/// The number of copies of an event that are in memory at once: one as fetched, and one encoded for the client.
 pub(super) const EVENT_COPIES: usize = 2;
 
-/// A client that takes this long for a request, or for the next piece of a large answer, loses its stream. A stream of
-/// messages may take any time.
+/// How long a client may take to send a request, or to accept the next piece of a large unary response. After that, the
+/// call is ended. A watch or keep-alive stream may pause for any time between its messages.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The time for such a piece, also of a stream or its backlog, while another client lacks the room that it holds.
+/// A shorter stall timeout that applies while another client lacks memory that the stalled client holds. It covers each
+/// piece of a large message, also in a streaming call, and a backlog that does not move.
 pub(super) const CONTENDED_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A connection that has no call for this long is closed, unless it speaks HTTP/2.
+/// A connection that has no call for this long is closed, unless it uses HTTP/2.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// With a small budget or few descriptors, fewer. Further connections are closed.
+/// The maximum number of client connections. A small budget or a low file descriptor limit reduces it. Further
+/// connections are closed.
 pub(super) const CONNECTIONS_MAX: usize = 16_384;
 
-/// Threads that serve connections. A setting of more gets this many.
+/// The maximum number of threads that serve connections. A higher setting is reduced to this.
 pub(super) const THREADS_MAX: usize = 64;
-/// The same by default. One group answers all of them, so more gain little.
+/// The maximum default number of threads that serve connections. All threads use the same Raft group, so more of them
+/// gain little.
 pub(super) const THREADS_DEFAULT_MAX: usize = 8;
 
-/// What a connection gathers for one write.
+/// The number of bytes that a connection buffers for one write to its socket.
 pub(super) const WRITE_BUFFER_BYTES: usize = 16 << 10;
-/// The same for a few connections at a time. The others need more writes for a large answer.
+/// The size of a larger write buffer, which only a few connections can have at a time. The other connections need more
+/// writes for a large response.
 pub(super) const LARGE_WRITE_BUFFER_BYTES: usize = 128 << 10;
 pub(super) const LARGE_WRITE_BUFFERS_MAX: usize = 16;
 
-/// A larger put has a command of its own.
+/// The maximum size of a put that is batched with other puts. A larger put is sent as its own command.
 pub(super) const BATCHED_PUT_BYTES_MAX: usize = 4 << 10;
-/// A command of several puts is not cancelled before this time. It is nearly always answered by then.
+/// The minimum time before a command with batched puts is cancelled. The command is nearly always answered by then.
 pub(super) const PUT_BATCH_GRACE: Duration = Duration::from_millis(50);
 
-/// Commands of renewals under way at once. After an outage, all leases are due together.
+/// The maximum number of lease renewal commands in flight. Several are needed because all leases are due at once after
+/// an outage.
 pub(super) const RENEWAL_COMMANDS_MAX: usize = 8;
 
-/// Streams of one HTTP/2 connection. Its client waits before it opens more.
+/// The maximum number of streams on one HTTP/2 connection. At the limit, the client waits before it opens another.
 pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;
 
-/// Calls under way, of each of three kinds: single requests, all that waits for changes, and all that renews a lease.
-/// With a small budget, fewer. More get `too many requests`.
+/// The maximum number of calls in progress. It applies separately to unary requests, to calls that wait for changes,
+/// and to keep-alive streams. A small budget reduces it. Further calls get `too many requests`.
 pub(super) const CALLS_MAX: usize = 16_384;
 
-/// Watchers of a door. More are created and cancelled at once.
+/// The maximum number of watchers of a door. A further watcher is reported as created and cancelled in the same
+/// response.
 pub(super) const WATCHERS_MAX: usize = 200_000;
 
-/// The same for the bytes of their keys.
+/// The maximum total size of the keys of all watchers. Beyond it, a new watcher is cancelled immediately.
 pub(super) const WATCHED_BYTES_MAX: usize = 64 << 20;
 
-/// The newest events, which the door keeps for all watchers. One that is further behind asks the store for itself.
+/// The maximum size of the recent events that the door keeps for all watchers. A watcher that is further behind reads
+/// its events from the store.
 pub(super) const RING_BYTES_MAX: usize = 64 << 20;
 
-/// Later pages that are asked for at once. Other scans wait, so that the shard has time for short requests.
+/// The maximum number of concurrent queries for the second and later pages of ranges. Other long ranges wait, so that
+/// the node has time for short requests.
 pub(super) const SCANS_MAX: usize = 4;
 
-/// Watchers that catch up at once. The others wait, so that a storm of reconnects does not slow those that are current.
+/// The maximum number of watchers that catch up at once. The others wait, so that a storm of reconnects does not slow
+/// down the watchers that are up to date.
 pub(super) const CATCH_UPS_MAX: usize = 2;
 
-/// A store that has not answered for this long counts as having no leader.
+/// If the store has not answered for this long, the door treats it as having no leader.
 pub(super) const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Logins and new passwords that wait to be hashed. More get `too many requests`.
+/// The maximum number of logins and new passwords that wait to be hashed. Further ones get `too many requests`.
 pub(super) const HASHES_WAITING_MAX: usize = 256;
 
-/// The time that calls under way get when the door stops.
+/// How long the calls in progress may take to finish when the door stops.
 pub(super) const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);

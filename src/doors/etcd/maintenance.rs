@@ -1,4 +1,8 @@
-//! What a door says of itself and its cluster. Its members have the URLs of doors, because clients switch to them.
+//! Implements the calls with which clients inspect and maintain an etcd cluster: status, member list, alarms,
+//! leadership transfer and health checks.
+//!
+//! The members in the list have the URLs of doors (etcd proxies) and not of Margay's nodes, because some clients
+//! connect to the listed URLs. The *store* is the `kv` keyspace behind the door.
 
 use super::failure::{Code, Failure, GONE, NO_LEADER, Result};
 use super::members::member_id;
@@ -14,10 +18,11 @@ use margay_resources::kv::{Authorize, Manage};
 use std::net::SocketAddr;
 use tokio::task::spawn_blocking;
 
-/// Clients choose what they ask for by it. Kubernetes asks for progress only from 3.5.13 on.
+/// The etcd version that the door reports. Clients choose features by it. For example, Kubernetes requests watch
+/// progress only from 3.5.13 on.
 pub(super) const VERSION: &str = "3.7.0";
 
-/// The number of the alarm of a full store.
+/// etcd's number for the alarm that the store is full.
 const NOSPACE: i32 = 1;
 
 pub(super) async fn status(
@@ -31,7 +36,7 @@ pub(super) async fn status(
         version: VERSION.to_owned(),
         storage_version: VERSION.to_owned(),
         raft_term: 1,
-        // etcdctl divides by the size.
+        // `etcdctl` divides by the size, so it must not be 0.
         db_size: 1,
         db_size_in_use: 1,
         is_learner: store.members.as_ref().is_some_and(|it| it.is_learner()),
@@ -62,7 +67,7 @@ pub(super) async fn status(
     })
 }
 
-/// `own_address` is where the client has reached this door.
+/// Returns the member list. `own_address` is the address at which the client has reached this door.
 pub(super) fn members(store: &Store, own_address: SocketAddr) -> MemberListResponse {
     let member = |id: u64, url: &String| Member {
         id,
@@ -99,7 +104,7 @@ pub(super) async fn move_leader(
     Ok(HeaderResponse { header })
 }
 
-/// The only alarm is that of a full store. It ends by itself when there is room.
+/// Lists or disarms alarms. The only alarm is `NOSPACE`, which ends by itself when the store has free space again.
 pub(super) async fn alarm(
     access: StoreAccess<'_>,
     request: AlarmRequest,
@@ -125,7 +130,7 @@ pub(super) async fn alarm(
     })
 }
 
-/// A store has nothing to defragment.
+/// Succeeds without doing anything, because the store needs no defragmentation.
 pub(super) async fn defragment(
     access: StoreAccess<'_>,
     _: Empty,
@@ -138,9 +143,9 @@ pub(super) async fn defragment(
     Ok(HeaderResponse { header })
 }
 
-/// The answer of gRPC's own health service. As from etcd, it speaks of the process alone.
+/// The response of gRPC's standard health service. As in etcd, it only says that the process is running.
 pub(super) const SERVING: HealthResponse = HealthResponse { status: 1 };
-/// What its stream says of any name. Only the empty one is known.
+/// The response of the health service's stream for any service name except the empty name.
 pub(super) const SERVICE_UNKNOWN: HealthResponse = HealthResponse { status: 3 };
 
 pub(super) async fn check(
@@ -154,7 +159,7 @@ pub(super) async fn check(
     }
 }
 
-/// The failure for a path that the door does not serve.
+/// Returns the failure for a path that the door does not serve, with a hint at the alternative in Margay.
 pub(super) fn not_offered(path: &str) -> Failure {
     let path = path.to_ascii_lowercase();
 

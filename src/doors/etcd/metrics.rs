@@ -1,4 +1,4 @@
-//! The text of `/metrics`.
+//! Collects the metrics of a door (the etcd proxy), and renders them for `/metrics` in Prometheus's text format.
 
 use super::failure::Code;
 use super::maintenance::VERSION;
@@ -21,7 +21,7 @@ pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 
 type DurationsByMethod = Family<[(&'static str, &'static str); 1], Histogram, fn() -> Histogram>;
 
-/// A method of gRPC, with the labels that etcd gives it.
+/// A gRPC method, with the metric labels that etcd gives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Method {
     pub(super) service: &'static str,
@@ -29,7 +29,7 @@ pub(super) struct Method {
     pub(super) kind: &'static str,
 }
 
-/// Each call is counted, so the rest of the method is not hashed.
+/// Hashes only the name, because a method is hashed for every call.
 impl std::hash::Hash for Method {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         self.name.hash(state);
@@ -47,7 +47,7 @@ impl EncodeLabelSet for Method {
     }
 }
 
-/// Calls of one method that have ended in one way. `None` is success.
+/// The labels for the calls of one method that ended with one status code. `None` means success.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct OutcomeLabels(Method, Option<Code>);
 
@@ -59,13 +59,13 @@ impl EncodeLabelSet for OutcomeLabels {
     }
 }
 
-/// What is counted as it happens.
+/// The counters and histograms that are updated while calls run. Gauges are read when `/metrics` is rendered.
 pub(super) struct Metrics {
     durations: DurationsByMethod,
     failures: Family<[(&'static str, String); 1], Counter>,
     started: Family<Method, Counter>,
     handled: Family<OutcomeLabels, Counter>,
-    /// The durations again, under etcd's name and labels.
+    /// The same measurements as `durations`, under etcd's metric name and labels.
     handling: Family<Method, Histogram, fn() -> Histogram>,
     traffic: Traffic,
 }
@@ -110,7 +110,7 @@ impl Metrics {
             .inc();
     }
 
-    /// `counts` has the name, the description and the value of what the door holds now.
+    /// Renders all metrics. `counts` has the name, the description and the current value of additional gauges.
     pub(super) fn text(
         &self,
         store: &Store,
@@ -180,7 +180,7 @@ impl Metrics {
         text
     }
 
-    /// The calls, under the names that etcd has for them.
+    /// Registers the metrics about calls and traffic, under the names that etcd uses.
     fn register_calls(&self, registry: &mut Registry) {
         let help = "Calls that have begun, also those in JSON";
         registry.register("grpc_server_started", help, self.started.clone());
@@ -199,7 +199,7 @@ impl Metrics {
     }
 }
 
-/// The replica of the door's node, under the names that etcd has for a member.
+/// Registers the metrics about the replica on the door's node, under the names that etcd uses for a member.
 fn register_member(registry: &mut Registry, members: &Members, own_id: u64) {
     let (registry, replica) = (
         registry.sub_registry_with_prefix("etcd_server"),
@@ -249,7 +249,7 @@ fn register_member(registry: &mut Registry, members: &Members, own_id: u64) {
     }
 }
 
-/// The gauges of etcd that mean the same here, so that its alerts and dashboards work.
+/// Registers the etcd gauges that have the same meaning in Margay, so that etcd's alerts and dashboards work.
 fn register_like_etcd(registry: &mut Registry, situation: Option<Situation>) {
     let version = Family::<[(&str, &str); 1], Gauge>::default();
     version.get_or_create(&[("server_version", VERSION)]).set(1);

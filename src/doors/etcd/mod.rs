@@ -1,14 +1,17 @@
-//! etcd's API of version 3, as gRPC and as JSON on one port, in front of a keyspace of the machine `kv`.
+//! The etcd proxy, called a *door*. It serves version 3 of etcd's API, as gRPC and as JSON on the same port, so that
+//! etcd's clients can use Margay unchanged.
+//!
+//! A door stores nothing. It translates each call into commands and queries for the *store*, which is a keyspace that
+//! runs the state machine `kv`. Several doors can serve the same keyspace, and any of them may be killed.
 //!
 //! ```text
-//!   server ── routes ── call ──┬── txn, puts, range ──────┐
-//!                        │     ├── lease, auth ───────────┼── acting ── store ── sessions
+//!   server ── routes ── call ──┬── txn, put_batch, range ─┐
+//!                        │     ├── lease, auth ───────────┼── store_access ── store ── sessions
 //!                    protocol  ├── watch, election ───────┤
 //!                              └── maintenance, snapshot ─┘
 //! ```
 //!
-//! Connections are spread over `threads`, and watches have one of their own. Several doors can serve one keyspace, and
-//! any of them may be killed.
+//! Connections are spread over several threads. Watches run on one additional thread.
 
 mod attendance;
 mod auth;

@@ -1,4 +1,5 @@
-//! Hashes passwords with bcrypt, as etcd does. That is slow by design, so it runs on other threads, and on few.
+//! Hashes passwords with bcrypt, as etcd does. bcrypt is slow by design, so the hashes are computed on separate
+//! threads, and only a few at a time.
 
 use super::failure::{Code, Failure, GONE, Result, TOO_MANY, WRONG_PASSWORD};
 use super::limits::HASHES_WAITING_MAX;
@@ -12,23 +13,25 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-/// The cost of new hashes, which is etcd's default.
+/// The bcrypt cost of new hashes, which is etcd's default.
 const COST: u32 = 10;
 
-/// Each step doubles the time. One hash of this cost takes some seconds.
+/// The highest cost that a login accepts. Each step doubles the time, and a hash of this cost takes several seconds.
 const COST_MAX: u32 = 16;
 
-/// bcrypt looks at no more. As in etcd, a longer new password is refused, and a login is cut.
+/// The number of password bytes that bcrypt uses. As in etcd, a longer new password is refused, and a longer password
+/// in a login is truncated.
 const PASSWORD_BYTES_MAX: usize = 72;
 
-/// The characters after the salt.
+/// The number of characters that follow the salt in a bcrypt hash.
 const DIGEST_BYTES: usize = 31;
 
 pub(super) struct Passwords {
     hashing: Arc<Semaphore>,
     waiting: Semaphore,
-    /// Two ways lead to `hashing`. If all went by the queue, a long one would give each turn to a caller who is about
-    /// to give up, and nobody would get in. So a new arrival may pass it.
+    /// A caller needs a permit from either `bypass` or `queue` before it waits for `hashing`. New callers try `bypass`
+    /// first. With only a FIFO queue, overload would give every permit to a caller that is about to time out, and no
+    /// login would succeed.
     queue: Semaphore,
     bypass: Semaphore,
     failures: AtomicU64,
@@ -45,7 +48,7 @@ impl Passwords {
         }
     }
 
-    /// A login had a wrong name or password. The more do, the rarer the lines in the log.
+    /// Records a login with a wrong name or password. Logs it only if the total number of failures is a power of two.
     pub(super) fn note_failure(&self, name: &str) {
         let count = self.failures.fetch_add(1, Relaxed) + 1;
         if count.is_power_of_two() {
@@ -54,7 +57,7 @@ impl Passwords {
         }
     }
 
-    /// The hash of a new password.
+    /// Hashes a new password with a random salt.
     pub(super) async fn hash_new(&self, password: &str) -> Result<Vec<u8>> {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(Failure::new(
@@ -67,7 +70,8 @@ impl Passwords {
             .map(String::into_bytes)
     }
 
-    /// The hash that a user has if this is the password. `salted` is its beginning, such as `$2a$10$` and the salt.
+    /// Hashes `password` with the cost and the salt of a stored hash, so that the two hashes can be compared. `salted`
+    /// is the beginning of the stored hash, such as `$2a$10$` followed by the salt.
     pub(super) async fn hash_like(&self, password: &str, salted: &[u8]) -> Result<Vec<u8>> {
         let (cost, salt) = read_salted(salted).ok_or(WRONG_PASSWORD)?;
         if cost > COST_MAX {
@@ -91,7 +95,7 @@ impl Passwords {
             .await
             .map_err(|_| GONE)?;
         let password = password.as_bytes()[..password.len().min(PASSWORD_BYTES_MAX)].to_vec();
-        // The thread keeps the turn, also if the caller goes.
+        // The blocking task owns the permit, because the hashing continues even if the caller gives up.
         let hashed =
             spawn_blocking(move || (bcrypt::hash_with_salt(password, cost, salt), permit).0);
         let parts = hashed

@@ -7,11 +7,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// What became of a put.
+/// The outcome of a put that was offered for batching.
 pub(super) enum BatchOutcome {
-    /// Its revision, or its failure.
+    /// The put is finished, with its revision or its failure.
     Answered(Result<u64>),
-    /// It was not applied, and must be sent alone. So much of its time is spent.
+    /// The put was not applied, and must be sent as its own command. The duration is the part of its timeout that is
+    /// already spent.
     Alone(Duration),
 }
 
@@ -21,7 +22,7 @@ pub(super) struct PendingPut {
     pub(super) answer: oneshot::Sender<BatchOutcome>,
 }
 
-/// The puts of this turn.
+/// The puts that one thread has collected for its next batch.
 #[derive(Default)]
 pub(super) struct PutBatch(Mutex<Vec<PendingPut>>);
 

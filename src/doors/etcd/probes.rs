@@ -1,4 +1,5 @@
-//! What a door answers to GET, but for its metrics.
+//! Answers the etcd proxy's HTTP probes (`/health`, `/livez`, `/readyz` and `/version`), and any other GET request
+//! except `/metrics`.
 
 use super::maintenance::VERSION;
 use super::protocol::{Body, plain};
@@ -6,7 +7,7 @@ use super::store::Store;
 use hyper::{Response, StatusCode, Uri};
 use serde_json::json;
 
-/// The status of a probe. `None` for any other path.
+/// Returns the HTTP status of a health probe, or `None` if the path is not a health probe.
 pub(super) fn status(uri: &Uri, store: &Store) -> Option<StatusCode> {
     let is_probe = matches!(
         uri.path().split('/').nth(1),
@@ -21,14 +22,15 @@ pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
     };
-    // Below `/livez` and `/readyz`, etcd has its single checks.
+    // Only the first path segment counts, because etcd has individual checks below `/livez` and `/readyz`.
     let (status, json) = match uri.path().split('/').nth(1).unwrap_or_default() {
         "version" => (
             StatusCode::OK,
             json!({"etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION}),
         ),
         "health" => {
-            // Probes ask this way whether to restart the process, which never brings a quorum back.
+            // Liveness probes add `serializable=true` to decide whether to restart the process. A restart does not
+            // bring a quorum back, so those probes succeed without a leader.
             let has = |option| {
                 uri.query()
                     .unwrap_or_default()

@@ -1,7 +1,8 @@
-//! The small puts that reach a thread in one turn share a command. Each keeps its own caller, revision and outcome.
+//! Combines the small puts that a thread receives at the same time into one command, so that they share a log entry.
+//! Each put keeps its own caller, revision and outcome.
 //!
-//! A put must not take effect long after its caller has left. So the command is then cancelled, and if that succeeds,
-//! the other puts are sent alone.
+//! A put must not take effect long after its caller has left. If any caller leaves, the whole command is therefore
+//! cancelled. If the cancellation succeeds, each of the other puts is sent as its own command.
 
 use super::credential::Credential;
 use super::failure::{Failure, GONE};
@@ -19,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 type Revisions = std::result::Result<Vec<std::result::Result<u64, Refused>>, Refused>;
 
-/// The put as the machine takes it.
+/// Converts etcd's put request to the put of the state machine `kv`.
 pub(super) fn translate(request: &PutRequest) -> Put<'_> {
     let mut put = Put::new(&request.key, &request.value);
     put.value = put.value.filter(|_| !request.ignore_value);
@@ -27,13 +28,14 @@ pub(super) fn translate(request: &PutRequest) -> Put<'_> {
     put
 }
 
-/// Sends a valid put of this size with the others of this turn, if it allows that.
+/// Adds a validated put to this thread's next batch, and waits for the outcome. `bytes` is the size of the request.
+/// Returns `Alone` immediately if the put cannot be batched.
 pub(super) async fn join_batch(
     access: StoreAccess<'_>,
     request: &PutRequest,
     bytes: usize,
 ) -> BatchOutcome {
-    // A user's right to a lease can take long to check, and a command of several puts cannot pause.
+    // Checking a user's right to a lease can take long, and the state machine cannot pause in the middle of a batch.
     let is_quick = bytes <= BATCHED_PUT_BYTES_MAX
         && (request.lease == 0 || access.caller == Caller::Anonymous);
     let may_join = is_quick && !request.prev_kv && access.store.can_batch_puts();
@@ -51,7 +53,7 @@ pub(super) async fn join_batch(
         waiting.len() == 1
     };
     if is_first {
-        // A new task runs after all that are ready, so it finds their puts.
+        // A new task runs after all tasks that are already ready, so their puts join this batch.
         tokio::spawn(async move {
             let mut first = std::mem::take(&mut *sessions.puts.waiting());
             while first.len() > PUTS_MAX {
@@ -67,7 +69,7 @@ pub(super) async fn join_batch(
     answered.await.unwrap_or(BatchOutcome::Answered(Err(GONE)))
 }
 
-/// Sends one command, and answers its puts.
+/// Sends the puts as one command, and reports each put's outcome to its caller.
 async fn send(writes: &Session<Kv>, mut puts: Vec<PendingPut>) {
     let began_ns = now_ns();
     let failure: Option<Failure> = match commit(writes, &mut puts).await {
@@ -97,7 +99,7 @@ async fn send(writes: &Session<Kv>, mut puts: Vec<PendingPut>) {
 }
 
 async fn commit(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<Revisions> {
-    // The command gets a whole timeout of its own, so the puts must not have waited long for their session.
+    // The command gets a full timeout of its own, so the puts must not have waited long for the session to open.
     let Ok(Ok(session)) = timeout(PUT_BATCH_GRACE, writes.opened()).await else {
         return Fate::NotSent(SubmitError::NotOpen.into());
     };
@@ -119,7 +121,8 @@ async fn commit(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<Revisi
         () = caller_left => None,
     };
     if matches!(fate, None | Some(Fate::UnderWay(_))) {
-        // Only a client that is ending or overloaded refuses this. The outcome is told truly even then.
+        // Cancelling fails only if the cluster client is ending or overloaded. Even then, the reported outcome is
+        // correct.
         let _ = session.give_up(&call);
     }
     match fate {
@@ -128,7 +131,8 @@ async fn commit(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<Revisi
     }
 }
 
-/// Is it the command or its session that has failed, and not the cluster?
+/// Returns whether the error concerns only this command or its session, and not the cluster. The puts may then succeed
+/// if they are sent separately.
 fn may_succeed_alone(error: &ClientError) -> bool {
     matches!(
         error,

@@ -1,4 +1,8 @@
-//! Ranges: the pages of one state, filtered, sorted and cut.
+//! Implements etcd's `Range` and `RangeStream` calls.
+//!
+//! The store (the `kv` keyspace) returns a range in pages, ordered by key. This file reads all pages from the same
+//! state of the store, and then applies the request's filters, sort order and limit. A *pair* is a key with its value
+//! and metadata.
 
 use super::failure::Result;
 use super::protocol::messages::{KeyValue, RangeRequest, RangeResponse, RangeStreamResponse};
@@ -23,18 +27,19 @@ pub(super) const BY_CREATION: i32 = 2;
 const BY_VALUE: i32 = 4;
 const DESCENDING: i32 = 2;
 
-/// `etcdctl endpoint health` reads this key.
+/// The key that `etcdctl endpoint health` reads.
 const HEALTH_KEY: &[u8] = b"health";
 
-/// About the largest page of the store.
+/// The approximate size of the largest page that the store returns.
 const PAGE_BYTES_MAX: usize = 640 << 10;
 
-/// The memory of a pair.
+/// Returns the memory that a pair uses.
 pub(super) fn size_bytes(pair: &KeyValue) -> usize {
     size_of::<KeyValue>() + pair.key.len() + pair.value.len()
 }
 
-/// A pair with all of its value. `source` has seen the pair.
+/// Converts a pair, and fetches the rest of its value if the page had only the beginning. `source` must already have
+/// seen the state that contains the pair.
 pub(super) async fn with_full_value(
     store: &Store,
     source: ReadSource<'_>,
@@ -44,7 +49,7 @@ pub(super) async fn with_full_value(
     value.extend_from_slice(pair.value);
     while (value.len() as u64) < pair.value_bytes {
         let rest = Value::of(pair, value.len() as u64);
-        // Few values are this long, so the futures of all other reads need no room for it.
+        // Few values are this long. Boxing keeps this future from enlarging the futures of all other reads.
         let answer =
             Box::pin(StoreAccess::as_owner(store).ask(source, rest, QueryLevel::Sequential))
                 .await?;
@@ -84,7 +89,8 @@ pub(super) async fn range(
     }
 }
 
-/// A serializable range is read at the leader while there is one, so that it is as new as it can be.
+/// Reads a serializable range. Asks the leader while there is one, so that the result is as recent as possible.
+/// Otherwise asks any replica.
 async fn range_at_any_replica(
     access: StoreAccess<'_>,
     request: &RangeRequest,
@@ -101,7 +107,8 @@ async fn range_at_any_replica(
     scan.all(reservation).await
 }
 
-/// Answers a range with the state before a change. The request that made the change was accepted a moment ago.
+/// Reads a range from the state just before the change at `position`. The caller's rights are not checked again,
+/// because the transaction that needs this read was just authorised.
 pub(super) async fn range_before(
     store: &Store,
     request: &RangeRequest,
@@ -113,7 +120,7 @@ pub(super) async fn range_before(
     scan.all(reservation).await
 }
 
-/// Sends a range page by page. Header, count and `more` come last.
+/// Streams a range to the client page by page. The last message has the header, the count and the flag `more`.
 pub(super) async fn range_stream(
     access: StoreAccess<'_>,
     request: RangeRequest,
@@ -140,7 +147,7 @@ pub(super) async fn range_stream(
         };
         let may_read_ahead = reservation.grow(PAGE_BYTES_MAX).is_ok();
         let ahead = OptionFuture::from(may_read_ahead.then(|| scan.ask()));
-        // A read that fails must not end the stream in the middle of a message.
+        // Use `join!` and not `try_join!`, because a failed read must not end the stream in the middle of a message.
         let (ahead, sent) = tokio::join!(ahead, writer.send(message(page)));
         sent?;
         reservation.resize(0)?;
@@ -152,12 +159,13 @@ pub(super) async fn range_stream(
     writer.send(message(scan.finish())).await
 }
 
-/// A range that is being read.
+/// The state of a range that is being read page by page.
 struct Scan<'a> {
     store: &'a Store,
-    /// The first page checks the right to all keys.
+    /// The caller for the next query. The first page checks the caller's right to the whole range, so later pages are
+    /// read as `Caller::Owner`.
     caller: Caller<'a>,
-    /// Whether any replica may answer.
+    /// Whether any replica may answer, instead of only the leader.
     is_leaderless: bool,
     request: &'a RangeRequest,
     at: At,
@@ -166,11 +174,11 @@ struct Scan<'a> {
     /// The revision of the store when the first page was read.
     revision: Option<u64>,
     pairs: Vec<KeyValue>,
-    /// Keys in the range.
+    /// The number of keys in the range that were counted so far.
     count: u64,
-    /// Keys that were read and have passed the filters.
+    /// The number of keys that were read and passed the filters.
     passed: u64,
-    /// Whether the pairs end before the limit, because no answer can have more.
+    /// Whether the result was truncated before the request's limit, because more pairs would not fit into a response.
     is_cut: bool,
 }
 
@@ -213,7 +221,7 @@ impl<'a> Scan<'a> {
         Ok(self.finish())
     }
 
-    /// Returns whether another page follows.
+    /// Reads and processes the next page. Returns whether another page must be read.
     async fn read_page(&mut self, reservation: &mut Reservation) -> Result<bool> {
         let answer = self.ask().await?;
         self.take(&answer, reservation).await
@@ -226,7 +234,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Asks for the next page.
+    /// Queries the store for the next page.
     async fn ask(&mut self) -> Result<QueryAnswer<Range<'static>>> {
         let (request, sessions) = (self.request, self.store.sessions());
         let from = std::mem::take(&mut self.from);
@@ -245,8 +253,9 @@ impl<'a> Scan<'a> {
         };
         loop {
             let answer = access.ask(source, query, level).await?;
-            // The session that reads may not have seen what the one that writes has.
-            // Nor what that of another thread has read.
+            // A sequential read may be stale: the reading session may not have seen what the writing session has
+            // written, or what another thread has read. If the page is refused or too old, repeat the read as
+            // linearizable.
             let is_fit = |page: Page<'_>| self.at != At::Now || page.revision >= read_before;
             if level == QueryLevel::Linearizable
                 || self.is_leaderless
@@ -258,7 +267,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Takes the pairs of a page, and returns whether another page follows.
+    /// Adds the pairs of a page to the result. Returns whether another page must be read.
     async fn take(
         &mut self,
         answer: &QueryAnswer<Range<'static>>,
@@ -270,7 +279,8 @@ impl<'a> Scan<'a> {
         if page.revision > self.store.newest_read.load(Relaxed) {
             self.store.newest_read.fetch_max(page.revision, Relaxed);
         }
-        // Only pairs that stay are paid for, so they may keep their page only if all of it stays.
+        // A pair that points into the page keeps the whole page in memory, but the reservation covers only the pairs in
+        // the result. So pairs share the page's buffer only if all of it is used.
         let is_shared = !self.is_sorted()
             && !self.is_filtered()
             && page
@@ -295,7 +305,7 @@ impl<'a> Scan<'a> {
         Ok(self.advance(&page, &sessions.remaining_counts))
     }
 
-    /// Moves behind a page, and returns whether another one is needed.
+    /// Advances the scan past `page`. Returns whether another page must be read.
     fn advance(&mut self, page: &Page<'_>, remaining_counts: &RemainingCounts) -> bool {
         self.count += page.count;
         self.revision.get_or_insert(page.revision);
@@ -312,7 +322,9 @@ impl<'a> Scan<'a> {
         page.next.is_some()
     }
 
-    /// Returns whether the pair goes into the answer. A client that gives a limit asks again while there is `more`.
+    /// Reserves memory for a pair, and returns whether the pair goes into the response. If an unsorted range with a
+    /// limit becomes too large, it is truncated instead of failing. A client that sets a limit asks again while `more`
+    /// is set.
     fn reserve_for(&mut self, pair: &Pair<'_>, reservation: &mut Reservation) -> Result<bool> {
         let bytes =
             size_of::<KeyValue>() + pair.key.len() + usize::try_from(pair.value_bytes).unwrap_or(0);
@@ -353,7 +365,7 @@ impl<'a> Scan<'a> {
         positive(self.request.limit).unwrap_or(u64::MAX)
     }
 
-    /// The pairs to ask for. The store counts the others.
+    /// Returns how many more pairs to request. The store only counts the keys beyond that number.
     fn wanted(&self) -> u64 {
         if self.request.count_only || self.is_cut {
             0
@@ -364,7 +376,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Whether the order is another than that of the store.
+    /// Returns whether the request needs another order than the store's, which is ascending by key.
     const fn is_sorted(&self) -> bool {
         self.request.sort_target != BY_KEY || self.request.sort_order == DESCENDING
     }
@@ -379,7 +391,7 @@ impl<'a> Scan<'a> {
         ] != [0; 4]
     }
 
-    /// Returns what is beyond the limit.
+    /// Sorts the pairs if necessary. Removes and returns the pairs beyond the limit.
     fn sort_and_cut(&mut self) -> Vec<KeyValue> {
         let request = self.request;
         if self.is_sorted() {

@@ -1,15 +1,16 @@
-//! How many keys remained behind the pages that were served last.
+//! Caches how many keys remained after the pages of recent range requests.
 //!
-//! Each page of a list tells that number. The store counts quickly only near its newest revision, and a long list in a
-//! busy store falls far behind it.
+//! A client lists many keys with a series of limited ranges at one revision, and each response must report how many
+//! keys its range contains. The `kv` state machine counts quickly only near its newest revision, and a long listing in
+//! a busy keyspace falls far behind that revision. With this cache, the next request of the listing needs no new count.
 
 use margay_resources::kv::Position;
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The oldest is forgotten, and its keys are counted again.
+/// The maximum number of cached counts. Beyond it, the oldest count is dropped, and its keys must be counted again.
 const REMAINDERS_MAX: usize = 128;
-/// Longer bounds are not remembered.
+/// The maximum combined length of a range's start and end. The count of a range with longer bounds is not cached.
 const BOUND_BYTES_MAX: usize = 2 << 10;
 
 #[derive(Default)]
@@ -27,7 +28,7 @@ impl RemainingCounts {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A state had `count` keys after `last` and before `end`.
+    /// Records that `count` keys lay after `last` and before `end`, in the state just before the change at `state`.
     pub(super) fn note(&self, state: Position, last: &[u8], end: &[u8], count: u64) {
         if last.len() + end.len() <= BOUND_BYTES_MAX {
             let (start, end, mut all) = ([last, &[0]].concat(), end.to_vec(), self.all());

@@ -1,4 +1,5 @@
-//! The role in the cluster that each call needs, at a door that goes by the roles of its callers.
+//! Defines which Margay role each etcd call needs. This applies only if the proxy checks the cluster roles of its
+//! callers (`--caller-roles`), and is independent of etcd's own users and roles.
 
 use super::failure::{DENIED, Result};
 use super::metrics::Method;
@@ -6,10 +7,11 @@ use super::protocol::messages::TxnRequest;
 use crate::roles::Principal;
 use margay_wire::admin::access::Role;
 
-/// A method that is not named here needs `write`, with which a client of the cluster could do the same.
+/// Fails unless the principal has the role that `method` needs. A method that is not listed needs `write`, because a
+/// direct client of the cluster could do the same with that role.
 pub(super) fn require_role(principal: &Principal, method: Method, keyspace: &str) -> Result<()> {
     let role = match method.name {
-        // A file has the hashes of the passwords, which no reader gets.
+        // A snapshot contains the password hashes, so the role `read` is not enough. It needs `backup` or `write`.
         "Snapshot" if principal.has_backup_role() => Role::Backup,
         "Check" | "MemberList" | "Status" | "Alarm" | "Authenticate" | "AuthStatus" => Role::Backup,
         "Range" | "RangeStream" | "Txn" | "Watch" | "LeaseTimeToLive" | "LeaseLeases"
@@ -20,7 +22,7 @@ pub(super) fn require_role(principal: &Principal, method: Method, keyspace: &str
     principal.require_role(role, keyspace).map_err(|_| DENIED)
 }
 
-/// A reader may send a transaction that writes in none of its branches.
+/// Fails if the transaction writes in any branch and the principal lacks the role `write`.
 pub(super) fn require_role_for_txn(
     principal: &Principal,
     txn: &TxnRequest,

@@ -1,4 +1,4 @@
-//! Routes each HTTP request to the handler of its path.
+//! Routes each HTTP request of the etcd proxy to the handler for its path.
 
 use super::call::{Call, ResponseFuture, StreamKind};
 use super::door_state::{Connection, DoorState, Port};
@@ -13,7 +13,8 @@ use hyper::{Request, Response, StatusCode};
 use std::future::ready;
 use std::sync::Arc;
 
-/// Begins a call. Its future is small and has nothing of the request's head, because thousands are under way.
+/// Starts a call, and returns the future of its response. Thousands of calls can be in progress, so the future is small
+/// and does not keep the request's headers.
 pub(super) fn respond(
     state: Arc<DoorState>,
     request: Request<Incoming>,
@@ -49,7 +50,8 @@ fn begin(
             _ => probes::answer(&head.uri, &state.store),
         })));
     }
-    // Else any page that is open in a browser on this host could write to a door on loopback.
+    // Refuse requests from browsers. Otherwise any web page that is open on this host could write to a proxy that
+    // listens on loopback.
     if head.headers.contains_key(ORIGIN) {
         let text = "requests of browsers are refused\n";
         return Box::pin(ready(Ok(protocol::plain(
@@ -65,7 +67,8 @@ fn begin(
     )
 }
 
-/// Clients match the words of a failure, so the cause of a lack of space has a header of its own.
+/// Builds the response for a failed call. Clients compare error messages exactly, so the details of a lack of space go
+/// into a separate header.
 async fn refuse(state: &DoorState, dialect: Dialect, failure: &Failure) -> Response<Body> {
     state.metrics.note_failure(failure.code);
     let mut response = protocol::refusal(dialect, failure);
@@ -102,7 +105,7 @@ macro_rules! unary {
     };
 }
 
-/// Each method has its path in gRPC, and those in JSON.
+/// Dispatches a call by its path. Each method has a gRPC path, and most also have JSON paths.
 fn route(call: Call, path: &str) -> ResponseFuture {
     let prefixes = [
         "/etcdserverpb.",

@@ -1,4 +1,4 @@
-//! Accepts connections, and runs what a door does besides its calls.
+//! Starts and stops a door (the etcd proxy), accepts its connections, and runs its background tasks.
 
 use super::cluster_latency::ClusterLatency;
 use super::credential::Credential;
@@ -36,12 +36,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// A door that has found its keyspace.
+/// An etcd proxy that is connected to its *store*, the `kv` keyspace from which it serves etcd's API.
 pub struct Door {
     store: Store,
     runtime: Runtime,
     listeners: Vec<(std::net::TcpListener, Port)>,
-    /// The other threads end with these.
+    /// Dropping these senders ends the door's other threads.
     _running: Vec<oneshot::Sender<()>>,
 }
 
@@ -55,10 +55,11 @@ impl fmt::Debug for Door {
 }
 
 impl Door {
-    /// Connects to the cluster. It blocks, so it must not be called in a task of Tokio.
+    /// Connects to the cluster, and opens the keyspace. Blocks, so it must not be called in a Tokio task.
     ///
     /// # Errors
-    /// `NoKeyspace` unless the keyspace exists, runs `kv` and has one group. Otherwise as the client's `connect`.
+    /// Returns `NoKeyspace` unless the keyspace exists, runs `kv` and has one group. Otherwise fails like the client's
+    /// `connect`.
     pub fn connect(mut settings: Settings) -> Result<Self, ClientError> {
         settings.latency = ClusterLatency::ask(&settings.addresses, settings.timeout);
         let runtime = new_runtime().map_err(|error| settings.not_reached(&error))?;
@@ -73,33 +74,36 @@ impl Door {
         })
     }
 
-    /// The size of the store and its limit, when the door connected. `None` if the store had no leader.
+    /// Returns the size of the keyspace and its size limit, as of the time when the door connected. Returns `None` if
+    /// the keyspace had no leader.
     #[must_use]
     pub fn size_and_limit_bytes(&self) -> Option<(u64, u64)> {
         let standing = self.store.situation()?.standing;
         Some((standing.bytes, standing.bytes_max))
     }
 
-    /// A function that says, while the door runs, why it has no store to serve. It gives `None` if the door has one.
+    /// Returns a function that reports, while the door runs, why the door has no keyspace to serve. The function
+    /// returns `None` while there is no such problem.
     pub fn outage(&self) -> impl Fn() -> Option<String> + use<> {
         let outage = self.store.outage();
         move || outage.borrow().clone()
     }
 
-    /// Adds a further address for its clients.
+    /// Adds another listener for etcd clients.
     pub fn listen_also(&mut self, listener: std::net::TcpListener) {
         self.listeners.push((listener, Port::Calls));
     }
 
-    /// Adds an address for metrics and probes alone, in plain text.
+    /// Adds a listener that serves only metrics and health probes, without TLS.
     pub fn listen_for_metrics(&mut self, listener: std::net::TcpListener) {
         self.listeners.push((listener, Port::Metrics));
     }
 
-    /// Serves, also on this thread, until `should_stop` says so. Streams then end, and single calls get a few seconds.
+    /// Serves clients until `should_stop` returns true. The calling thread becomes one of the serving threads. At
+    /// shutdown, streams are ended, and unary calls get a few seconds to finish.
     ///
     /// # Errors
-    /// If the listener cannot be used.
+    /// Fails if a listener cannot be used, if a thread cannot be started, or if a background task ends unexpectedly.
     pub fn serve(
         mut self,
         listener: std::net::TcpListener,
@@ -132,7 +136,7 @@ impl Door {
             tasks.spawn(async move { tokens::report_used(&e.store).await });
             let attending = tasks.spawn(async move { attendance::attend(&f.store).await });
             while !should_stop() {
-                // Without one of them, watches or leases would stand still while the door seems well.
+                // If a background task ended, watches or leases could stall while the door seems healthy.
                 if let Ok(Some(ended)) = timeout(PAUSE, tasks.join_next()).await {
                     return Err(io::Error::other(format!(
                         "a task of the door has ended: {ended:?}"
@@ -160,7 +164,8 @@ async fn accept(
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE_TIMEOUT)
-        // Otherwise a large answer would be copied into a buffer that no budget counts.
+        // Without vectored writes, a large response would be copied into a buffer that the memory budget does not
+        // cover.
         .writev(true)
         .max_buf_size(2 * SMALL_BYTES_MAX);
 
@@ -170,7 +175,7 @@ async fn accept(
         .keep_alive_interval(STALL_TIMEOUT)
         .keep_alive_timeout(STALL_TIMEOUT)
         .max_concurrent_streams(CONNECTION_STREAMS_MAX)
-        // A client whose calls all time out together resets that many at once.
+        // A client whose calls all time out together resets all its streams at once.
         .max_pending_accept_reset_streams(CONNECTION_STREAMS_MAX as usize)
         .max_send_buf_size(2 * SMALL_BYTES_MAX)
         .initial_stream_window_size(WINDOW_BYTES / 4)
@@ -203,10 +208,11 @@ async fn accept(
     listening::accept(listener, slots, first_byte_timeout, dispatch).await;
 }
 
-/// Why the door has ended a connection: a word for the metric, and the reason for the log.
+/// The reason why the door closed a connection: a single word for the metric's label, and a text for the log.
 type Disconnect = (&'static str, String);
 
-/// Serves a connection. Returns nothing if its client has ended it, or if the door stops.
+/// Serves a connection, and returns why the door closed it. Returns `None` if the client closed it, or if the door is
+/// stopping.
 async fn serve_connection(
     builder: Builder<TokioExecutor>,
     (socket, port): (TcpStream, Port),
@@ -242,7 +248,7 @@ async fn serve_connection(
     let name = certificate.and_then(|it| margay_tls::common_name(it));
     let name = name.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()));
     let credential = name.map_or(Credential::Nothing, |it| Credential::Name(it.into()));
-    // Neither protocol times a connection before it is known which one it speaks.
+    // The timeouts of HTTP/1 and HTTP/2 start only once the protocol is known, so wait for the first bytes here.
     let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
     match timeout(IDLE_TIMEOUT, first).await {
         Ok(read) => read.ok()?,
@@ -255,7 +261,8 @@ async fn serve_connection(
             None => pending().await,
         }
     };
-    // Its streams end with the connection. The role is noted before the first call.
+    // Closing the connection also ends its streams. `revoked` is polled first, so that it records the client's role
+    // before the first call.
     tokio::select! {
         biased;
         () = revoked => Some(("revoked", "its role was revoked".to_owned())),
@@ -296,7 +303,7 @@ async fn serve_http(
             ended = &mut served => return disconnect_of(&*ended.err()?),
             _ = stopping.wait_for(|it| *it) => served.as_mut().graceful_shutdown(),
         }
-        // The connection ends either way.
+        // An error does not matter here, because the connection ends anyway.
         let _ = served.await;
         None
     };
@@ -309,7 +316,7 @@ async fn serve_http(
     }
 }
 
-/// `None` for an error that only says that the client has gone.
+/// Classifies the error that ended a connection. Returns `None` if the error only means that the client has gone.
 fn disconnect_of(error: &(dyn Error + 'static)) -> Option<Disconnect> {
     let error = error.downcast_ref::<hyper::Error>()?;
     let cause = match error.source() {

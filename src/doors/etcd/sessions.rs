@@ -1,5 +1,8 @@
-//! The sessions of a door in its keyspace. Each has a client, and so a connection of its own: no scan or large write is
-//! ahead of a renewal.
+//! Opens the sessions through which a door (the etcd proxy) uses its store (the `kv` keyspace).
+//!
+//! Each thread has one session for writes and one for reads, and all threads share one session for lease renewals. Each
+//! session has its own cluster client, and thus its own connection, so that a renewal never queues behind a scan or a
+//! large write.
 
 use super::pending_puts::PutBatch;
 use super::remaining_counts::RemainingCounts;
@@ -13,7 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Asks how the store stands now, and at which entry. Nodes of older versions tell less.
+/// Reads the store's current status, and returns it with the log index at which it was read. Falls back to a less
+/// detailed query on nodes of older versions.
 pub(super) async fn read_situation(
     session: &Session<Kv>,
 ) -> Result<(Situation, Index), ClientError> {
@@ -26,19 +30,19 @@ pub(super) async fn read_situation(
     }
 }
 
-/// A session, and which store it has found.
+/// An open session, with the information that identifies its store.
 pub(super) struct StoreSession {
     pub(super) session: Session<Kv>,
     pub(super) client: Client,
     pub(super) cluster: ClusterId,
-    /// How the store stood when it was opened.
+    /// The status of the store when the session was opened.
     pub(super) first: Situation,
-    /// Who has said so.
+    /// The kind of replica from which `first` was read.
     read_at: ReadAt,
 }
 
 impl StoreSession {
-    /// Opens the session for renewals, which also finds out whether the store answers.
+    /// Opens the session for renewals. The door also uses this session to check whether the store responds.
     pub(super) async fn open(settings: &Settings, read_at: ReadAt) -> Result<Self, ClientError> {
         let options = Options {
             silence_ns: u64::try_from(settings.latency.renewal_silence().as_nanos())
@@ -86,7 +90,8 @@ impl StoreSession {
         })
     }
 
-    /// Was it opened without a leader? Then it serves only until one answers.
+    /// Returns whether the session was opened without a leader. Such a session is replaced as soon as a leader
+    /// responds.
     pub(super) fn is_provisional(&self) -> bool {
         self.read_at != ReadAt::Leader
     }
@@ -96,16 +101,16 @@ impl StoreSession {
     }
 }
 
-/// What tells a store from another one of the same name.
+/// Distinguishes a store from another store that has the same keyspace name.
 pub(super) type Identity = (ClusterId, GroupId, u64);
 
 /// The sessions of one thread.
 pub(super) struct Sessions {
     pub(super) writes: Session<Kv>,
     pub(super) reads: Session<Kv>,
-    /// Reads without a session, at a replica that need not have a leader.
+    /// A handle that reads without a session, from a replica that need not have a leader.
     pub(super) replica: Session<Kv>,
-    /// `writes` has one place for the pieces of a large write.
+    /// Held while a large transaction is uploaded in pieces. The session `writes` can have only one upload at a time.
     pub(super) staging: Mutex<()>,
     pub(super) remaining_counts: RemainingCounts,
     pub(super) puts: PutBatch,
@@ -125,7 +130,7 @@ impl Sessions {
         let open = || StoreSession::open_with(&settings, Options::default(), read_at);
         let (writes, reads) = tokio::try_join!(open(), open())?;
         if [writes.identity(), reads.identity()] != [identity; 2] {
-            // As if it were not there yet, so that the caller tries again.
+            // The keyspace was replaced meanwhile. Report it as missing, so that the caller tries again.
             return Err(ClientError::NoKeyspace(settings.keyspace));
         }
         let replica = reads
@@ -135,7 +140,8 @@ impl Sessions {
             .await?;
         Ok(Arc::new(Self {
             replica: replica.of([]),
-            // A client that was told of a timeout may have written something else since.
+            // Cancel a write that times out. If it were applied later, it could overwrite a newer write of the same
+            // client.
             writes: writes.session.giving_up(),
             reads: reads.session,
             staging: Mutex::new(()),
@@ -146,14 +152,15 @@ impl Sessions {
     }
 }
 
-/// All sessions of a door. They are in the same store.
+/// All sessions of a door. They all belong to the same store.
 pub(super) struct DoorSessions {
     pub(super) renewals: StoreSession,
     by_thread: Vec<Arc<Sessions>>,
 }
 
 impl DoorSessions {
-    /// Each thread opens its own, because a client runs where it was connected.
+    /// Opens the sessions of all threads. Each thread opens its own, because a cluster client runs on the thread that
+    /// connected it.
     pub(super) async fn open(
         renewals: StoreSession,
         settings: &Settings,
@@ -178,7 +185,7 @@ impl DoorSessions {
         Arc::clone(&self.by_thread[threads::own_number()])
     }
 
-    /// Sessions that are not closed in time end by their timeout.
+    /// Closes all sessions, and waits at most `time`. A session that is not closed by then expires through its timeout.
     pub(super) async fn close(&self, time: Duration) {
         let clients = self.by_thread.iter().flat_map(|it| &it.clients);
         let clients = clients.chain([&self.renewals.client]);

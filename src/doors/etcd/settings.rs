@@ -1,4 +1,4 @@
-//! What a door serves, and how.
+//! The configuration of a door (the etcd proxy).
 
 use super::cluster_latency::ClusterLatency;
 use super::limits::RequestLimits;
@@ -10,67 +10,75 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How much history a door leaves.
+/// How much history a door (the etcd proxy) keeps when it compacts its keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Retention {
-    /// That of this time.
+    /// Keep the revisions that were written within this time.
     Time(Duration),
-    /// So many revisions.
+    /// Keep this number of revisions.
     Revisions(u64),
 }
 
-/// What a door serves, and how.
+/// The configuration of a door (the etcd proxy).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The addresses of nodes, with commas between them.
+    /// The addresses of the cluster's nodes, separated by commas.
     pub addresses: String,
-    /// The name of the cluster, if nodes of another one are to be passed over.
+    /// The name of the cluster. If it is set, the door skips the nodes of other clusters.
     pub cluster: Option<String>,
-    /// A keyspace of the machine `kv`, with one group.
+    /// The name of the keyspace to serve. It must run the state machine `kv`, and have one group.
     pub keyspace: String,
-    /// The URLs of all doors, this one first. Without any, the door names the address at which a client has reached it.
+    /// The URLs of all doors for the member list, with this door first. If there are none, the door reports the address
+    /// at which the client has reached it.
     pub advertise: Vec<String>,
-    /// How often a quiet watcher that asks for it is told the revision.
+    /// The interval of progress notifications, which report the current revision to idle watchers that have asked for
+    /// them.
     pub progress_interval: Duration,
     /// How long a request waits for the cluster.
     pub timeout: Duration,
-    /// The certificate for the clients of etcd. If it comes with authorities, they need certificates, too. Towards the
-    /// cluster, a door uses the TLS of its process.
+    /// The TLS certificate that the door presents to etcd clients. If it comes with trusted authorities, the clients
+    /// need certificates too. Connections to the cluster use the TLS configuration of the process instead.
     pub tls: Option<Arc<margay_tls::Store>>,
-    /// With these, each caller gets just what the cluster grants to the name in its certificate.
+    /// The cluster's role grants. If they are set, each caller gets only the rights that the cluster grants to the name
+    /// in its certificate.
     pub roles: Option<Arc<crate::Roles>>,
-    /// Whether probes are answered in plain text, although the port has TLS.
+    /// Whether health probes are also answered in plain HTTP on a port that uses TLS.
     pub has_open_probes: bool,
-    /// The memory for all that its callers cause.
+    /// The memory that all callers together can make the door use.
     pub budget: Budget,
-    /// The threads that serve connections, from 1 to 64. By default, half of the processors, from 2 to 8.
+    /// The number of threads that serve connections, from 1 to 64. The default is half of the processors, between 2 and
+    /// 8, or 1 on a host with a single processor.
     pub threads: usize,
-    /// The comparisons or operations of one branch of a transaction, as etcd's `--max-txn-ops`.
+    /// The maximum number of comparisons in a transaction, and of operations in each branch, like etcd's
+    /// `--max-txn-ops`.
     pub txn_operations_max: usize,
-    /// The size of one write, as etcd's `--max-request-bytes`.
+    /// The maximum size of one write, like etcd's `--max-request-bytes`.
     pub request_bytes_max: usize,
-    /// Whether clients may speak TLS 1.2, too.
+    /// Whether clients may use TLS 1.2 in addition to TLS 1.3.
     pub takes_tls12: bool,
-    /// Whether the common name in a client's certificate is a user, as with etcd's `--client-cert-auth`.
+    /// Whether the common name in a client's certificate identifies an etcd user, as with etcd's `--client-cert-auth`.
     pub takes_common_names: bool,
-    /// How long an idle token is valid, as etcd's `--auth-token-ttl`. By default, five minutes.
+    /// How long an unused token stays valid, like etcd's `--auth-token-ttl`. `None` means five minutes.
     pub token_ttl_seconds: Option<u32>,
-    /// Whether the status, the members and the alarms need a user while users are enabled, as in etcd 3.7.
+    /// Whether the calls for the status, the member list and the alarms need a logged-in user while users are enabled,
+    /// as in etcd 3.7.
     pub requires_login: bool,
-    /// Whether a snapshot comes from any replica while the store has no leader.
+    /// Whether a snapshot may be read from any replica while the keyspace has no leader. Such a snapshot may lack
+    /// acknowledged writes.
     pub allows_stale_snapshot: bool,
-    /// The node that has started the door. Members and health then come from the cluster.
+    /// The node that runs this door, or `None` for a standalone door. With a node, the member list and the door's
+    /// health are derived from the cluster.
     pub node: Option<NodeId>,
-    /// With this, the door compacts older history.
+    /// How much history to keep. If this is set, the door periodically compacts older history.
     pub retention: Option<Retention>,
-    /// The door fills this in when it connects.
+    /// The cluster's latency, which the door fills in when it connects.
     pub(super) latency: ClusterLatency,
 }
 
 impl Settings {
-    /// The default settings for a keyspace.
+    /// Returns the default settings for serving `keyspace` from the nodes at `addresses`.
     #[must_use]
     pub fn new(addresses: &str, keyspace: &str) -> Self {
         Self {

@@ -1,4 +1,8 @@
-//! The keyspace behind a door: its sessions, and whether it answers.
+//! Connects a door (the etcd proxy) to its *store*, the keyspace that runs the state machine `kv`.
+//!
+//! The store can lose its leader, or be deleted and restored under the same name. `observe` therefore polls the store's
+//! status, and opens new sessions when necessary. The door also tracks which version of `kv` is in force, because newer
+//! operations are refused until an upgrade is finalized.
 
 use super::failure::{Code, Failure, NO_SPACE, Result};
 use super::limits::{LEADERLESS_TIMEOUT, POOL_DIVISOR, SCANS_MAX};
@@ -22,35 +26,37 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-/// The pause between two looks at the store.
+/// The pause between two polls of the store's status.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What all calls of a door share.
+/// The sessions in the store, the door's knowledge about the store, and other state that all calls share.
 pub(super) struct Store {
     pub(super) settings: Settings,
     pub(super) pool: MemoryPool,
     pub(super) scans: Semaphore,
-    /// The highest revision that a range was read at. No later one may be older, at whichever thread.
+    /// The highest revision of the store that a range has seen. A later range must not return an older state, even on
+    /// another thread.
     pub(super) newest_read: AtomicU64,
-    /// The epoch of rights that has last come with events, and how often it has changed. A recovery can lower it.
+    /// The rights epoch that came with the latest watch events. The store raises the epoch when a user may have lost a
+    /// right. A recovery can lower it, so watchers use `rights_changes`, which counts its changes.
     rights_epoch: AtomicU64,
     rights_changes: AtomicU64,
     pub(super) threads: Threads,
     sessions: watch::Sender<Arc<DoorSessions>>,
-    /// The last answer; `None` while the store has no leader.
+    /// The store's status from the last poll, or `None` while the store has no leader.
     situation: watch::Sender<Option<Situation>>,
-    /// Why no fit keyspace was found, since the last answer.
+    /// The reason why the door could not reconnect to a usable store. It is cleared when the store responds.
     outage: watch::Sender<Option<String>>,
-    /// Whether version 3 of the machine is known to be in force.
+    /// Whether version 3 of `kv` is known to be in force. From that version on, an operation can name its caller.
     takes_callers: AtomicBool,
-    /// The same for version 4.
+    /// Whether version 4 of `kv` is known to be in force.
     has_version_4: AtomicBool,
     /// The highest revision that a client may have seen.
     seen: AtomicU64,
     pub(super) passwords: Passwords,
     pub(super) used_tokens: UsedTokens,
     pub(super) member_id: u64,
-    /// Only a door that its node has started has them.
+    /// The etcd member list. It is `None` unless the door is run by a node.
     pub(super) members: Option<Arc<Members>>,
     full_nodes: FullNodes,
 }
@@ -104,7 +110,7 @@ impl Store {
         })
     }
 
-    /// Those of this thread.
+    /// Returns the sessions of the current thread.
     pub(super) fn sessions(&self) -> Arc<Sessions> {
         self.sessions.borrow().of_this_thread()
     }
@@ -117,7 +123,7 @@ impl Store {
         Arc::clone(&self.sessions.borrow())
     }
 
-    /// Waits until another keyspace has taken the name.
+    /// Waits until the door has replaced its sessions, for example because another keyspace has taken the name.
     pub(super) fn replaced(&self) -> impl Future<Output = ()> + use<> {
         let mut sessions = self.sessions.subscribe();
         async move {
@@ -136,13 +142,13 @@ impl Store {
     }
 
     fn note_seen(&self, revision: u64) {
-        // Reads leave the threads' caches alone.
+        // Load first, because an unnecessary write would invalidate the cache line on the other threads.
         if self.seen.load(Relaxed) < revision {
             self.seen.fetch_max(revision, Relaxed);
         }
     }
 
-    /// Asks how the store stands now.
+    /// Reads the store's current status from its leader.
     pub(super) async fn read_situation(&self) -> Result<Situation> {
         Ok(self.read_situation_in(&self.sessions().reads).await?)
     }
@@ -159,7 +165,7 @@ impl Store {
         Ok(now)
     }
 
-    /// How it stood a moment ago, unless it has no leader.
+    /// Returns the store's status from the last poll, or `None` if the store has no leader.
     pub(super) fn situation(&self) -> Option<Situation> {
         *self.situation.borrow()
     }
@@ -168,12 +174,13 @@ impl Store {
         self.outage.subscribe()
     }
 
-    /// Why the door is not healthy although the store may answer.
+    /// Returns why the replica on the door's node is unhealthy. The store may still respond through other replicas.
     pub(super) fn trouble(&self) -> Option<String> {
         self.members.as_ref()?.trouble()
     }
 
-    /// The check of `etcdctl endpoint health`, by which scripts decide whether to stop another node.
+    /// Fails if the replica on the door's node, or a replica outside the member list, is unhealthy. This is the check
+    /// behind `etcdctl endpoint health`, which scripts use to decide whether they may stop another node.
     pub(super) fn require_health(&self) -> Result<()> {
         let trouble = self.members.as_ref().and_then(|it| it.any_trouble());
         trouble.map_or(Ok(()), |why| {
@@ -182,14 +189,15 @@ impl Store {
         })
     }
 
-    /// Events have come with this epoch of rights. Only the thread of the watches calls it.
+    /// Records the rights epoch that came with a page of watch events. Called only on the thread that serves watches.
     pub(super) fn note_rights(&self, epoch: u64) {
         if self.rights_epoch.swap(epoch, Relaxed) != epoch {
             self.rights_changes.fetch_add(1, Relaxed);
         }
     }
 
-    /// When it has grown, no watcher gets events before its right is checked again.
+    /// Returns how often the rights epoch has changed. After a change, a watcher gets no events until its right has
+    /// been checked again.
     pub(super) fn rights_changes(&self) -> u64 {
         self.rights_changes.load(Relaxed)
     }
@@ -198,7 +206,8 @@ impl Store {
         self.takes_callers.load(Relaxed)
     }
 
-    /// Asks when leases need a door. `None` unless version 4 is in force.
+    /// Asks the store when a door must next report that it is serving, so that leases can expire on time. Returns
+    /// `None` unless version 4 of `kv` is in force.
     pub(super) async fn attendance(&self) -> std::result::Result<Option<Attended>, ClientError> {
         let attended = match self
             .renewals()
@@ -212,7 +221,7 @@ impl Store {
         Ok(attended)
     }
 
-    /// Is the version that takes several puts in one command known to be in force?
+    /// Returns whether the store is known to accept several puts in one command.
     pub(super) fn can_batch_puts(&self) -> bool {
         self.has_version_4.load(Relaxed)
     }
@@ -225,7 +234,8 @@ impl Store {
         let _ = self.situation.subscribe().wait_for(Option::is_none).await;
     }
 
-    /// What is full, with its figures, if that is the reason of this failure.
+    /// Returns which nodes or which keyspace is full, with their usage. Returns `None` if `failure` is not a lack of
+    /// space.
     pub(super) async fn describe_lack_of_space(&self, failure: &Failure) -> Option<String> {
         if failure.are_nodes_full {
             return Some(
@@ -237,7 +247,7 @@ impl Store {
         if *failure != NO_SPACE {
             return None;
         }
-        // The last look may be from before the writes that have filled it.
+        // Read the status again, because the last poll may predate the writes that filled the store.
         let (standing, keyspace) = (
             self.read_situation().await.ok()?.standing,
             &self.settings.keyspace,
@@ -248,7 +258,8 @@ impl Store {
         ))
     }
 
-    /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.
+    /// Polls the store's status forever, and tries to reconnect when a poll fails. Uses the session for renewals, so
+    /// that a queue of slow reads is not mistaken for an outage.
     pub(super) async fn observe(&self) {
         let mut behind = None;
         loop {
@@ -285,9 +296,15 @@ impl Store {
         }
     }
 
-    /// A keyspace that was deleted may be restored under its name. The door never creates it again, which would take
-    /// the name from the restore. An error says why nothing fit was found.
-    /// A store that was once `behind` stays unfit: it gives those revisions to other changes.
+    /// Looks for the keyspace again, and switches to new sessions if necessary. Fails with the reason if no usable
+    /// store is found.
+    ///
+    /// A deleted keyspace may be restored under the same name. The door never creates the keyspace again, because the
+    /// restore would then find the name taken.
+    ///
+    /// A store whose revision is lower than one that clients have seen is rejected. If it is not the store that the
+    /// door was using, it is recorded in `behind`. It then stays rejected even after its revision has caught up,
+    /// because it has reused those revisions for other changes.
     async fn reconnect(
         &self,
         conclusion: Conclusion,
@@ -295,7 +312,7 @@ impl Store {
     ) -> std::result::Result<(), String> {
         let (all, mut settings) = (self.all_sessions(), self.settings.clone());
         let (known, seen) = (&all.renewals, self.seen.load(Relaxed));
-        // The nodes of the start may all have left.
+        // Add the cluster's current nodes, because all nodes in the configured addresses may have left.
         if let Ok(map) = known
             .client
             .within(POLL_INTERVAL)
@@ -354,7 +371,7 @@ impl Store {
     }
 }
 
-/// What was opened in time, or why it was not.
+/// Flattens the result of opening sessions with a timeout, and turns either error into a message.
 fn opened<T>(
     result: std::result::Result<std::result::Result<T, ClientError>, Elapsed>,
 ) -> std::result::Result<T, String> {

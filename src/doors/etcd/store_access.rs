@@ -1,6 +1,7 @@
-//! Operations on behalf of a caller. The machine checks the rights, so the door only says who asks.
+//! Sends commands and queries to the store (the `kv` keyspace) on behalf of a caller. The state machine checks the
+//! caller's rights, so the etcd proxy only adds the caller's identity to each operation.
 //!
-//! A keyspace whose version 3 is not in force has no users, and gets the plain operations.
+//! Until version 3 of `kv` is in force, a keyspace has no users, and gets the operations without a caller.
 
 use super::credential::Credential;
 use super::failure::{NOT_FINALIZED, Result};
@@ -11,18 +12,18 @@ use margay_machine::{Command, Decode, Query};
 use margay_resources::kv::{As, Authorize, Caller, Kv, Range};
 use std::marker::PhantomData;
 
-/// The store, and for whom it is used.
+/// The store, together with the caller on whose behalf it is used.
 #[derive(Clone, Copy)]
 pub(super) struct StoreAccess<'a> {
     pub(super) store: &'a Store,
     pub(super) caller: Caller<'a>,
 }
 
-/// The answer to a query, whether or not that has named its caller.
+/// The encoded response to a query of type `Q`. The type is the same whether or not the query named its caller.
 pub(super) struct QueryAnswer<Q>(Bytes, PhantomData<fn() -> Q>);
 
 impl<Q: Query<Kv>> QueryAnswer<Q> {
-    /// A part of its value, without a copy. It keeps the whole answer in memory.
+    /// Converts a slice of the decoded value to `Bytes` without copying. The result keeps the whole response in memory.
     pub(super) fn slice(&self, part: &[u8]) -> Bytes {
         self.0.slice_ref(part)
     }
@@ -39,23 +40,23 @@ impl<Q: Query<Kv>> From<margay_client::Answered<Kv, Q>> for QueryAnswer<Q> {
 }
 
 impl QueryAnswer<Range<'_>> {
-    /// Lets the answer outlive the keys that were asked for.
+    /// Removes the lifetime of the query's keys from the type, so that the response can outlive them.
     pub(super) fn detach(self) -> QueryAnswer<Range<'static>> {
         QueryAnswer(self.0, PhantomData)
     }
 }
 
-/// Who answers a query.
+/// The replica that answers a query.
 #[derive(Clone, Copy)]
 pub(super) enum ReadSource<'a> {
-    /// The leader, in this session.
+    /// The leader answers, within this session.
     Session(&'a Session<Kv>),
-    /// Any replica, also one without a leader. It may be behind.
+    /// Any replica answers, even if there is no leader. The response may be stale.
     Replica(&'a Session<Kv>),
 }
 
 impl ReadSource<'_> {
-    /// Asks for the newest state that it has.
+    /// Runs a query on the newest state that this source has.
     pub(super) async fn ask<Q: Query<Kv>>(self, query: &Q) -> Result<QueryAnswer<Q>> {
         Ok(QueryAnswer(
             self.reply(query, QueryLevel::Linearizable).await?,
@@ -73,7 +74,8 @@ impl ReadSource<'_> {
 }
 
 impl<'a> StoreAccess<'a> {
-    /// For the rest of a request whose rights were checked, and for the door's own work.
+    /// Returns access with all rights. It is used for the proxy's own work, and for the rest of a request whose rights
+    /// were already checked.
     pub(super) const fn as_owner(store: &'a Store) -> Self {
         Self {
             store,
@@ -92,7 +94,7 @@ impl<'a> StoreAccess<'a> {
         })
     }
 
-    /// The query must have the same answer with and without its caller.
+    /// Runs a query on behalf of the caller. The query must have the same response type with and without a caller.
     pub(super) async fn ask<Q: Query<Kv>>(
         self,
         source: ReadSource<'_>,
@@ -109,7 +111,7 @@ impl<'a> StoreAccess<'a> {
         Ok(QueryAnswer(reply, PhantomData))
     }
 
-    /// Fails unless the caller may do this now. Returns the user, if the store has users.
+    /// Fails unless the caller currently has the right `what`. Returns the caller's user name if users are enabled.
     pub(super) async fn authorize(self, what: Authorize<'_>) -> Result<Option<Credential>> {
         if !self.store.takes_callers() {
             return Ok(None);
@@ -123,7 +125,8 @@ impl<'a> StoreAccess<'a> {
         Ok(name.map(|it| Credential::Name(it.into())))
     }
 
-    /// Under `--require-login`, fails unless the caller is a user. Operators need these calls most without a leader.
+    /// Fails if `--require-login` is set, users are enabled, and the caller is not a user. Without a leader, any
+    /// replica is asked, because operators need the calls behind this check most during an outage.
     pub(super) async fn require_login(self) -> Result<()> {
         if self.store.settings.requires_login && self.store.takes_callers() {
             let sessions = self.store.sessions();
@@ -139,7 +142,8 @@ impl<'a> StoreAccess<'a> {
         Ok(())
     }
 
-    /// Fails unless version 3 is in force. The last look may be from before `upgrade finalize`.
+    /// Fails unless version 3 of `kv` is in force. Asks the store before it fails, because the cached status may
+    /// predate `upgrade finalize`.
     pub(super) async fn require_version_3(self) -> Result<()> {
         match self.store.takes_callers() || self.store.read_situation().await?.takes_callers {
             true => Ok(()),

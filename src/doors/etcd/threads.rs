@@ -1,5 +1,5 @@
-//! The threads that serve connections. A connection stays on one thread, and each thread has clients of its own for
-//! the cluster. So a call and its answer cross no thread.
+//! The threads of a door (the etcd proxy). A connection stays on one thread, and each thread has its own cluster
+//! clients, so an ordinary call and its response never move between threads. One additional thread serves the watches.
 
 use super::limits::{THREADS_DEFAULT_MAX, THREADS_MAX};
 use crate::listening::new_thread;
@@ -13,40 +13,44 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 thread_local! {
-    /// Threads that serve neither connections nor watches use the clients of the first one.
+    /// The index of the current thread. A thread that serves neither connections nor watches has index 0, and so uses
+    /// the cluster clients of the first thread.
     static NUMBER: Cell<usize> = const { Cell::new(0) };
 }
 
 pub(super) type CallsByThread = Family<[(&'static str, usize); 1], Counter>;
 
-/// Half of the processors: a node often runs on the same host. But calls take more time here than in the node, so of
-/// two processors the door may use both.
+/// Returns the default number of threads for connections. That is half of the processors, because a node often runs on
+/// the same host. On a host with two processors the door uses both, because a call takes more time in the door than in
+/// the node.
 pub(super) fn default_count() -> usize {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     (processors / 2).clamp(processors.min(2), THREADS_DEFAULT_MAX)
 }
 
-/// The place of this thread among [`Threads`].
+/// Returns the index of the current thread among the [`Threads`].
 pub(super) fn own_number() -> usize {
     NUMBER.get()
 }
 
 pub(super) struct Threads {
     all: Vec<Thread>,
-    /// One change can be due to thousands of watchers. On a thread of their own, they hold up no request or renewal.
+    /// The thread for watches. One change may have to be sent to thousands of watchers, which must not delay requests
+    /// or lease renewals.
     watching: Handle,
     calls: CallsByThread,
 }
 
 struct Thread {
     handle: Handle,
-    /// Each of its connections holds a clone.
+    /// Counts the thread's connections: each connection holds a clone.
     connections: Arc<()>,
     calls: Counter,
 }
 
 impl Threads {
-    /// Starts all threads but the `first`. They end when the senders are dropped.
+    /// Starts the threads. `first` is the runtime of the first thread, which exists already. The new threads end when
+    /// the returned senders are dropped.
     pub(super) fn start(
         first: Handle,
         count: usize,
@@ -54,7 +58,7 @@ impl Threads {
         let (mut handles, mut running) = (vec![first], Vec::new());
         for number in 1..count.min(THREADS_MAX) {
             let (handle, sender) = new_thread(&format!("calls-{number}"))?;
-            // Tasks begin in the order in which they are spawned, so this one comes before any call.
+            // Tasks start in the order in which they are spawned, so the index is set before any call runs.
             handle.spawn(async move { NUMBER.set(number) });
             handles.push(handle);
             running.push(sender);
@@ -87,7 +91,7 @@ impl Threads {
         &self.watching
     }
 
-    /// Moves a connection to the thread that has the fewest, and waits until `serve` is done with it there.
+    /// Moves a connection to the thread with the fewest connections, runs `serve` there, and waits until it returns.
     pub(super) async fn serve<F: Future<Output = Option<()>> + Send>(
         &self,
         socket: TcpStream,

@@ -1,4 +1,5 @@
-//! The tokens that callers get for their passwords. The store knows only their hashes.
+//! Generates the authentication tokens that callers get when they log in, and keeps used tokens from expiring. The
+//! store (the `kv` keyspace) knows only the hashes of the tokens.
 
 use super::failure::Result;
 use super::random::random_bytes;
@@ -11,10 +12,10 @@ use std::sync::Once;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often the store is told which tokens were used.
+/// The pause between two reports to the store of which tokens were used.
 const REPORT_PAUSE: Duration = Duration::from_secs(4);
 
-/// What a token gets beyond its time, because its last use may not be reported yet.
+/// The time that is added to a token's TTL, because the token's last use may not have been reported yet.
 const UNREPORTED_SECONDS: u32 = 5;
 
 pub(super) fn hash(token: &[u8]) -> TokenHash {
@@ -28,7 +29,7 @@ pub(super) fn generate() -> Result<String> {
     random_bytes::<24>().map(|it| URL_SAFE_NO_PAD.encode(it))
 }
 
-/// Lets the idle time of these tokens begin now.
+/// Restarts the idle timeout of these tokens.
 pub(super) async fn keep(store: &Store, tokens: Vec<TokenHash>) -> Result<()> {
     let sessions = store.sessions();
     if let Some(seconds) = store.settings.token_ttl_seconds {
@@ -44,7 +45,7 @@ pub(super) async fn keep(store: &Store, tokens: Vec<TokenHash>) -> Result<()> {
     Ok(sessions.writes.call(&KeepTokens(tokens)).await?)
 }
 
-/// Periodically tells the store which tokens were used, so that they do not expire. Never returns.
+/// Periodically reports the used tokens to the store, so that they do not expire. Never returns.
 pub(super) async fn report_used(store: &Store) {
     loop {
         sleep(REPORT_PAUSE).await;

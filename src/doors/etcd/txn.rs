@@ -1,5 +1,8 @@
-//! Writes. Each is one transaction of the machine, unless it joins other `put_batch`.
-//! What it has read or replaced is fetched afterwards.
+//! Implements etcd's `Put`, `DeleteRange`, `Txn` and `Compact` calls.
+//!
+//! A put, deletion or transaction becomes one transaction of the state machine `kv`, except that `put_batch` may
+//! combine small puts. The state machine returns no keys or values. The results of ranges and the previous values are
+//! therefore read from the history afterwards.
 
 use super::failure::{Code, Failure, Result, TIMED_OUT, TOO_LARGE};
 use super::pending_puts::BatchOutcome;
@@ -109,7 +112,8 @@ pub(super) async fn compact(
 ) -> Result<HeaderResponse> {
     let compact = Compact(positive(request.revision).unwrap_or(0));
     let revision = match access.call(compact).await? {
-        // A store that was never compacted stands at revision 0 here, but at -1 in etcd, which accepts this request.
+        // A keyspace that was never compacted has the compacted revision 0. In etcd it is -1, so etcd accepts a
+        // compaction at revision 0.
         Err(Refused::Compacted(0)) if request.revision == 0 => {
             access.store.read_situation().await?.standing.revision
         }
@@ -175,7 +179,8 @@ pub(super) async fn commit(
     })
 }
 
-/// Runs one without writes as a query, unless it compares too many keys for that.
+/// Runs a transaction that has no writes as a query. Sends it as a command instead if it compares too many keys for a
+/// query.
 async fn run_read_only(access: StoreAccess<'_>, transaction: Transaction<'_>) -> Result<Committed> {
     let (sessions, level) = (access.store.sessions(), QueryLevel::Linearizable);
     if !access.store.takes_callers() {
@@ -192,7 +197,8 @@ async fn run_read_only(access: StoreAccess<'_>, transaction: Transaction<'_>) ->
     }
 }
 
-/// Adds the keys whose values the caller may get to see, in either branch.
+/// Adds to `reads` the keys whose values the caller may get to see, in either branch. The state machine checks the
+/// caller's right to read them.
 fn list_reads<'a>(operation: Operation<'a>, reads: &mut Vec<Keys<'a>>) -> Result<()> {
     match operation {
         Operation::Range(it) => reads.push(Keys::of_range(&it.key, &it.range_end)),
@@ -270,14 +276,14 @@ fn translate_compare(compare: &messages::Compare) -> Result<Compare<'_>> {
     ))
 }
 
-/// Follows the way that a transaction has taken, and makes the response of each operation.
+/// Builds the response of each operation, by following the branches that a committed transaction has taken.
 struct ResponseBuilder<'a> {
     store: &'a Store,
     reservation: &'a mut Reservation,
     committed: Committed,
-    /// The steps that have their responses.
+    /// The number of entries of `committed.steps` that were consumed.
     taken: usize,
-    /// The position of the next change.
+    /// The position in the history of the transaction's next change.
     next: Position,
 }
 
@@ -286,7 +292,8 @@ impl ResponseBuilder<'_> {
         self.store.header(self.committed.revision)
     }
 
-    /// The header of an operation has only the revision so far.
+    /// Returns the header for an operation inside a transaction. It has only the revision that the transaction has
+    /// reached so far.
     fn inner_header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader {
             revision: (self.next.revision - u64::from(self.next.change == 0)).cast_signed(),
@@ -303,7 +310,8 @@ impl ResponseBuilder<'_> {
             .unwrap_or_default()
     }
 
-    /// Once something was changed, no failure may say that nothing was.
+    /// Reads a range as it was at this point of the transaction, or at the request's revision. If the transaction has
+    /// changed something, a failure is replaced by one that does not imply that nothing was applied.
     async fn read(&mut self, request: &RangeRequest) -> Result<messages::RangeResponse> {
         let position = positive(request.revision).map_or(self.next, Position::after);
         let read = Box::pin(range_before(

@@ -1,4 +1,5 @@
-//! Sends a transaction that is too large for one command in pieces.
+//! Sends a transaction that is too large for one command to the state machine `kv`. The transaction is uploaded in
+//! pieces, and a final command runs it.
 
 use super::failure::{Result, TIMED_OUT, TOO_LARGE};
 use super::store::Store;
@@ -10,16 +11,18 @@ use margay_resources::kv::{
     Transaction, Upload, Uploaded,
 };
 
-/// So much fits into one command.
+/// The maximum size of a piece, which fits into one command.
 const PIECE_BYTES_MAX: usize = 1_000 << 10;
 
-/// `request_bytes` is its size as the client has sent it.
+/// Returns whether a transaction has too many steps or bytes for one command. `request_bytes` is the size of the
+/// client's request.
 pub(super) fn is_needed(
     store: &Store,
     transaction: &Transaction<'_>,
     request_bytes: usize,
 ) -> bool {
-    // The encoding is never four times as long.
+    // The encoded transaction is less than four times as long as the request, so a small request need not be encoded to
+    // check its size.
     (transaction.txn.steps.len() > DIRECT_STEPS_MAX && store.takes_callers())
         || (request_bytes > PIECE_BYTES_MAX / 4 && encoded(transaction).len() > PIECE_BYTES_MAX)
 }
@@ -28,7 +31,7 @@ pub(super) async fn commit(
     access: StoreAccess<'_>,
     transaction: &Transaction<'_>,
 ) -> Result<Committed> {
-    // The machine learns the caller only after the pieces, which take its memory.
+    // Check the caller first. The state machine learns the caller only after the pieces have taken its memory.
     access.authorize(Authorize::Any).await?;
     let sessions = access.store.sessions();
     let (_turn, session) = (sessions.staging.lock().await, &sessions.writes);
@@ -50,11 +53,11 @@ pub(super) async fn commit(
     let uploaded = Uploaded(ticket, transaction.txn.steps.iter().any(is_range));
     let mut committed = session.call(&As(access.caller, uploaded)).await??;
     if committed.steps.len() == DIRECT_STEPS_MAX {
-        // It is applied, so no failure may say that it was not.
+        // The transaction is already applied, so a failure must not imply that it was not.
         read_steps(session, ticket, &mut committed.steps)
             .await
             .map_err(|_| TIMED_OUT)?;
-        // Otherwise they go with the next upload, or with the session.
+        // Free the stored step results. If this fails, the next upload or the end of the session frees them.
         let _ = session.call(&Upload(0, &[])).await;
     }
     Ok(committed)

@@ -1,18 +1,20 @@
-//! Collects the tokens that callers have used, until `tokens` reports them to the store.
+//! Collects the authentication tokens that callers have used, until the module `tokens` reports them to the store (the
+//! `kv` keyspace). The store expires tokens that stay unused.
 
 use margay_resources::kv::{Caller, TokenHash};
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Tokens that wait for a report. A store has no more valid ones.
+/// The maximum number of tokens that wait to be reported. A store never has more valid tokens than this.
 const USED_MAX: usize = 65_536;
 
-/// The tokens that were used since the last report. Queries change nothing, so the store cannot see that by itself.
+/// The tokens that were used since the last report. The store cannot track their use itself, because queries do not
+/// change its state.
 #[derive(Default)]
 pub(super) struct UsedTokens(Mutex<BTreeSet<TokenHash>>);
 
 impl UsedTokens {
-    /// The store has known this caller.
+    /// Records the token of a caller that the store has accepted. Does nothing if the caller has no token.
     pub(super) fn note(&self, caller: Caller<'_>) {
         if let Caller::Token(token) = caller {
             let mut all = self.all();

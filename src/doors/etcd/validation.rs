@@ -1,4 +1,5 @@
-//! What is wrong with a request whatever the state is. Both branches of a transaction are looked at.
+//! Checks etcd requests for the errors that do not depend on the stored data. Both branches of a transaction are
+//! checked.
 
 use super::failure::{
     DUPLICATE_KEY, EMPTY_KEY, Failure, INVALID_SORT, LEASE_PROVIDED, NO_KEY, Result,
@@ -11,7 +12,7 @@ use super::protocol::messages::{
 use margay_resources::kv::Keys;
 use std::collections::BTreeSet;
 
-/// The one request of a [`RequestOp`].
+/// The single request that a [`RequestOp`] contains.
 #[derive(Clone, Copy)]
 pub(super) enum Operation<'a> {
     Range(&'a RangeRequest),
@@ -73,11 +74,12 @@ fn refuse(is_wrong: bool, failure: Failure) -> Result<()> {
     if is_wrong { Err(failure) } else { Ok(()) }
 }
 
-/// What a branch may put and delete.
+/// The keys that a branch of a transaction may put or delete.
 #[derive(Default)]
 struct Writes<'a> {
     puts: BTreeSet<&'a [u8]>,
-    /// Single keys stand apart, because a long transaction may have many of both.
+    /// The deletions of single keys. They are kept in a set, apart from the ranges, because a long transaction may have
+    /// many puts and many deletions.
     deleted_keys: BTreeSet<&'a [u8]>,
     deleted_ranges: Vec<Keys<'a>>,
 }
@@ -90,8 +92,12 @@ impl<'a> Writes<'a> {
     }
 }
 
-/// Refuses a key that is put twice, or put and deleted. Programs may rely on what etcd lets through, so this does too:
-/// a deletion without an end, and one in a nested transaction after the one that puts.
+/// Returns the writes of a branch. Fails if a key is put twice, or is both put and deleted.
+///
+/// etcd misses two such conflicts. Programs may rely on that, so this function accepts them too:
+///
+/// * The key is deleted by a range that has no upper bound.
+/// * The key is put in one nested transaction, and deleted in a later nested transaction.
 fn writes_of(branch: &[RequestOp]) -> Result<Writes<'_>> {
     let mut writes = Writes::default();
     let deletions = branch

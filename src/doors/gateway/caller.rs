@@ -1,4 +1,5 @@
-//! Who is at the other end of a connection, and what ends that connection from outside.
+//! Checks the cluster role of a gateway's client, and detects when the client loses its role or its certificate is no
+//! longer trusted.
 
 use super::outcome::{Cause, Failure};
 use crate::roles::Principal;
@@ -7,7 +8,8 @@ use margay_wire::admin::access::Role;
 use std::future::pending;
 use std::sync::Arc;
 
-/// The client of one connection. Without roles for callers, it may do all that the gateway may.
+/// The client of one connection. Holds `None` if the gateway does not check the roles of callers, and the client then
+/// has all rights of the gateway.
 #[derive(Clone, Default)]
 pub(super) struct Caller(pub(super) Option<Arc<Principal>>);
 
@@ -20,7 +22,7 @@ impl Caller {
         checked.map_err(|text| Cause::Forbidden.because(text))
     }
 
-    /// Ends when it may not even read the keyspace.
+    /// Completes when the client may no longer read the keyspace.
     pub(super) async fn revoked(&self, keyspace: &str) {
         match &self.0 {
             Some(principal) => principal.falls_below(Role::Read, keyspace).await,
@@ -29,7 +31,7 @@ impl Caller {
     }
 }
 
-/// Ends when the certificate of a client is trusted no more.
+/// Completes when the client's certificate is no longer trusted. Never completes on a connection without TLS.
 pub(super) async fn distrusted(tls: Option<(Arc<Handshakes>, VerifiedClient)>) {
     match tls {
         Some((handshakes, client)) => handshakes.await_distrust(client).await,

@@ -1,10 +1,10 @@
-//! How a gateway divides its budget.
+//! Divides the gateway's memory budget among its uses.
 //!
 //! ```text
-//!   3/8   large bodies, messages and answers, by their sizes
-//!   1/8   queries under way, each as the largest output: half for POST, half for WebSockets
-//!   1/8   events that WebSockets have not read
-//!   rest  one query of each WebSocket, which needs no leave
+//!   3/8   large bodies, messages and responses, counted by their actual sizes
+//!   1/8   queries in flight, each counted as the largest possible output: half for POST, half for WebSockets
+//!   1/8   events that WebSocket clients have not read
+//!   rest  one query for each WebSocket, which needs no permit
 //! ```
 
 use super::limits::{CONNECTIONS_MAX, OUTPUT_BYTES_MAX, SOCKETS_MAX, UNREAD_BYTES_MIN};
@@ -21,7 +21,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// A request is in memory as JSON, encoded, and in the client's frame. An answer is there as often.
+/// The number of copies of a request in memory: as JSON, in the machine's encoding, and in the cluster client's frame.
+/// A response has as many copies.
 const COPIES: usize = 3;
 
 pub(super) struct Capacity {
@@ -30,13 +31,13 @@ pub(super) struct Capacity {
     pub(super) worker: BodyWorker,
     pub(super) full_nodes: FullNodes,
     pub(super) pool: MemoryPool,
-    /// A POST waits for its leave to ask or to take, and a WebSocket for its leave to fetch the items of a take. The
-    /// answer is taken at once, so no slow reader can keep one.
+    /// The permits for queries and queue `Take` commands by POST. A WebSocket also needs one to fetch the large items
+    /// of a `Take`. A permit is released before the response is sent, so a slow reader cannot hold one.
     pub(super) posted_queries: Semaphore,
     pub(super) socket_queries: Arc<Semaphore>,
     sockets: Arc<Semaphore>,
     sockets_max: usize,
-    /// What each WebSocket may leave unread.
+    /// The number of event bytes that each WebSocket may leave unread.
     pub(super) unread_bytes_max: Arc<AtomicUsize>,
 }
 
@@ -58,7 +59,7 @@ impl Capacity {
         })
     }
 
-    /// A share for a request or an answer.
+    /// Returns an empty memory reservation for a request or a response.
     pub(super) fn reserve(&self) -> Reservation {
         self.pool.reserve_copies(COPIES)
     }
@@ -91,7 +92,7 @@ impl Capacity {
         self.sockets_max - self.sockets.available_permits()
     }
 
-    /// The name, the description and the value of each metric of what is in use.
+    /// Returns the name, the description and the value of each capacity metric.
     pub(super) fn counts(&self) -> Vec<(&'static str, &'static str, usize)> {
         let own = [
             ("websockets", "Open WebSockets", self.socket_count()),

@@ -1,7 +1,9 @@
-//! POSTs with the header `Idempotency-Key`, which are applied once however often they come, and at whichever gateway.
+//! Handles POSTs with the header `Idempotency-Key`. Such a command is applied only once, even if the client repeats it
+//! at another gateway.
 //!
-//! The gateway keeps nothing of them. A hash of the key names a session of the group, and that session has the
-//! fingerprint of the first request and its output. So gateways of all versions must make the same two hashes.
+//! The gateway stores nothing about these requests. A hash of the key names a session in the Raft group, and that
+//! session stores a fingerprint of the first request and its output. Gateways of all versions must therefore compute
+//! both hashes in the same way.
 
 use super::limits::{KEY_BYTES_MAX, KEYED_POSTS_MAX};
 use super::outcome::{Cause, Failure};
@@ -16,7 +18,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
 pub(super) const HEADER: &str = "Idempotency-Key";
 
-/// The key of a request, with what tells that request from others.
+/// The hash of an idempotency key, and a fingerprint of the request that carried the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Key {
     name: u128,
@@ -24,8 +26,10 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// Reads the key of a command, if it has one. The body counts as it was sent: its encoding may differ between
-    /// gateways, if it has a map without an order, or if a newer machine has another field.
+    /// Reads the idempotency key of a command, if it has one.
+    ///
+    /// The fingerprint covers the JSON body as it was sent, and not the encoded command. The encoding may differ
+    /// between gateways, for example if the command has an unordered map, or if a newer machine has added a field.
     pub(super) fn of(
         headers: &HeaderMap,
         command: &str,
@@ -44,7 +48,7 @@ impl Key {
     }
 }
 
-/// Sends the commands that have keys.
+/// Sends the commands that have idempotency keys, and limits how many are in flight.
 pub(super) struct KeyedPosts {
     lifetime: Duration,
     under_way: Semaphore,
@@ -58,7 +62,8 @@ impl KeyedPosts {
         }
     }
 
-    /// Runs a command in the group of `shared`, or gets the output that it had before.
+    /// Runs a command in the group of the session `shared`. If the key was used before with the same request, returns
+    /// the earlier output instead.
     pub(super) async fn call(
         &self,
         shared: &Session<AnyMachine>,
@@ -96,7 +101,8 @@ impl KeyedPosts {
     }
 }
 
-/// The refusals that mean something else for a key.
+/// Translates the refusals that have a special meaning for a command with an idempotency key. Returns `None` for other
+/// refusals.
 fn explained(refusal: Refusal) -> Option<Failure> {
     let meanings = [
         (
@@ -124,7 +130,7 @@ fn explained(refusal: Refusal) -> Option<Failure> {
     Some(cause.because(reason))
 }
 
-/// The key in a value of the header: bare, or as a string of RFC 8941.
+/// Parses the header's value. The key may be unquoted, or a quoted string as defined by RFC 8941.
 fn text_of(value: &[u8]) -> Result<Vec<u8>, Mistake> {
     let text = match value.strip_prefix(b"\"") {
         Some(rest) => unquoted(rest).ok_or_else(|| {
@@ -140,7 +146,7 @@ fn text_of(value: &[u8]) -> Result<Vec<u8>, Mistake> {
     Ok(text)
 }
 
-/// Reads what follows the opening quote.
+/// Unescapes a quoted string. `rest` is the text after the opening quote. Returns `None` if it is malformed.
 fn unquoted(rest: &[u8]) -> Option<Vec<u8>> {
     let (mut bytes, mut text) = (rest.iter().copied(), Vec::new());
     loop {

@@ -1,5 +1,5 @@
-//! From the JSON of a request to the bytes of its operation. The parsed form is many times larger than either, so it
-//! never outlives these functions.
+//! Converts the JSON of a request to the encoded operation for the state machine. Parsed JSON is many times larger than
+//! either form, so it never outlives these functions.
 
 use super::limits::CONTAINERS_MAX;
 use super::outcome::{Cause, Failure};
@@ -7,7 +7,7 @@ use super::request::Parameters;
 use margay_json::{Description, Kind, Mistake};
 use serde_json::{Map, Value};
 
-/// What a message of a WebSocket asks for.
+/// A request that arrived as a WebSocket message.
 pub(super) struct SocketRequest {
     pub(super) kind: Kind,
     pub(super) name: String,
@@ -16,7 +16,8 @@ pub(super) struct SocketRequest {
     pub(super) parameters: Parameters,
 }
 
-/// Encodes the body of a POST. Returns its routing key, too.
+/// Encodes the body of a POST. Also returns its routing key, the field of the input that selects the Raft group, if it
+/// has one.
 pub(super) fn of_body(
     description: &Description,
     kind: Kind,
@@ -33,7 +34,7 @@ pub(super) fn of_body(
     ))
 }
 
-/// Reads a message. Returns its id as JSON, too.
+/// Parses and encodes a WebSocket message. Also returns the message's id as JSON text, even if the request is invalid.
 pub(super) fn of_message(
     description: &Description,
     message: &[u8],
@@ -77,7 +78,8 @@ fn parse(text: &[u8]) -> Result<Value, Failure> {
     Ok(margay_json::parse(text)?)
 }
 
-/// Text that is nested too deeply counts only up to there, which is where the parser refuses it.
+/// Counts the objects and lists in JSON text. Stops where the nesting gets too deep, because the parser does not read
+/// past that point either.
 fn containers(text: &[u8]) -> usize {
     let (mut count, mut depth, mut is_in_string, mut is_escaped) = (0, 0_u8, false, false);
     for byte in text {
@@ -94,7 +96,7 @@ fn containers(text: &[u8]) -> usize {
     count
 }
 
-/// The kind, name, input and parameters of a request.
+/// Extracts the kind, the operation name, the input and the parameters from the fields of a message.
 fn read(mut fields: Map<String, Value>) -> Result<(Kind, String, Value, Parameters), Mistake> {
     let kind = match (fields.get("command"), fields.get("query")) {
         (None, Some(_)) => Kind::Query,

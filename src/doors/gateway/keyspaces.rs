@@ -1,4 +1,5 @@
-//! Finds the keyspaces that requests name, each with the description of its machine.
+//! Looks up and caches the keyspaces that requests name, and routes a request to one of a keyspace's Raft groups. Each
+//! keyspace comes with the *description* of its state machine, which converts between JSON and the machine's encoding.
 
 use super::outcome::{Cause, Failure};
 use super::request::Parameters;
@@ -14,7 +15,7 @@ pub(super) struct Keyspaces {
     catalog: Catalog,
     refuses_wrong_groups: bool,
     known: Mutex<BTreeMap<String, Arc<ServedKeyspace>>>,
-    /// Making one takes longer than a request.
+    /// The descriptions that were already built. They are cached because building one takes longer than a request.
     descriptions: Mutex<BTreeMap<MachineNames, Arc<Description>>>,
 }
 
@@ -42,8 +43,11 @@ impl Keyspaces {
         }
     }
 
-    /// Runs `work` for a keyspace. Its name may belong to a new keyspace by now, even one of another machine. So after
-    /// a refusal that may come from that, the keyspace is looked up anew, and `work` runs again if it has changed.
+    /// Runs `work` with the keyspace called `name`.
+    ///
+    /// The cached entry may be outdated: the name may belong to a new keyspace, even with another machine. If `work`
+    /// fails in a way that this could explain, the keyspace is looked up again. If it has changed, `work` runs a second
+    /// time.
     pub(super) async fn with<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         name: &str,
@@ -64,7 +68,7 @@ impl Keyspaces {
         }
     }
 
-    /// Asks the cluster for a keyspace.
+    /// Looks up a keyspace in the cluster, and updates the cache.
     pub(super) async fn find(&self, name: &str) -> Result<Arc<ServedKeyspace>, Failure> {
         let found = self.ask(name).await;
         match &found {
@@ -77,7 +81,8 @@ impl Keyspaces {
 
     async fn ask(&self, name: &str) -> Result<Arc<ServedKeyspace>, Failure> {
         let found = match self.client.any_keyspace(name).await {
-            // The client's map was older than a deletion. Now it knows better.
+            // The client's cluster map still had a deleted keyspace of this name. The refusal has made the client
+            // update its map, so try again.
             Err(ClientError::Refused(Refusal::NotFound)) => self.client.any_keyspace(name).await,
             found => found,
         };
@@ -104,7 +109,8 @@ impl Keyspaces {
 }
 
 impl ServedKeyspace {
-    /// The shared session of the group that the URL chooses, or else of the one with the key of the input.
+    /// Chooses the group for a request, and returns the session that all POSTs share in that group. The URL's `key` or
+    /// `group` takes precedence over `routing_key`, which comes from the input.
     pub(super) fn session(
         &self,
         request: &Parameters,
@@ -132,7 +138,8 @@ impl ServedKeyspace {
         }
     }
 
-    /// A warning or a refusal, if all other clients take the key of the input to another group than this session's.
+    /// Checks that the session's group is the group to which all other clients route `routing_key`. If it is not,
+    /// returns a warning, or fails if the gateway refuses wrong groups.
     pub(super) fn check_group(
         &self,
         session: &Session<AnyMachine>,
@@ -154,7 +161,7 @@ impl ServedKeyspace {
         }
     }
 
-    /// The numbers of the groups that have keys.
+    /// Returns the ids of the groups to which keys are routed.
     pub(super) fn groups(&self) -> Vec<String> {
         self.keyspace
             .sessions()
@@ -162,7 +169,8 @@ impl ServedKeyspace {
             .collect()
     }
 
-    /// The numbers of groups are never used again.
+    /// Returns whether both values stand for the same keyspace. Comparing one group is enough, because group ids are
+    /// never reused.
     fn is_same_keyspace(&self, other: &Self) -> bool {
         self.keyspace.of([]).group() == other.keyspace.of([]).group()
     }

@@ -1,53 +1,61 @@
-//! The limits of a gateway. That of nesting is in `margay_json::parse`.
+//! The limits and timeouts of a gateway (the JSON proxy). The limit on the nesting of JSON is in `margay_json::parse`.
 
 use std::time::Duration;
 
-/// It is also the limit of the request line with all headers.
+/// The size up to which a message counts as small. It is also the limit for an HTTP request line with all headers.
 pub(super) use crate::memory_pool::SMALL_BYTES_MAX;
 
-/// A larger body gets `too_large`, and a larger message ends its WebSocket. The largest command fits in base64.
+/// The maximum size of a request body or a WebSocket message. A larger body gets `too_large`, and a larger message ends
+/// its WebSocket. The largest command fits even in base64.
 pub(super) const BODY_BYTES_MAX: usize = 2 << 20;
 
-/// A body that is refused is still read up to this size, because a client that is sending would miss the refusal.
+/// A refused body is still read up to this size, because a client that is still sending would miss the error response.
 pub(super) const DRAINED_BYTES_MAX: usize = 8 * BODY_BYTES_MAX;
-/// Objects and lists in one body. Each takes up to a hundred times the memory of its bytes.
+/// The maximum number of JSON objects and lists in one body. Once parsed, each takes up to a hundred times the memory
+/// of its text.
 pub(super) const CONTAINERS_MAX: usize = 65_536;
-/// The largest output of a query. Nobody knows the size of one before it has arrived.
+/// The maximum size of a query's output. Each query in flight is budgeted at this size, because its actual size is
+/// unknown until it arrives.
 pub(super) const OUTPUT_BYTES_MAX: usize = 1 << 20;
-/// The least of its events that a WebSocket may leave unread, however many there are.
+/// The number of event bytes that each WebSocket may leave unread, however many WebSockets are open.
 pub(super) const UNREAD_BYTES_MIN: usize = 256 << 10;
-/// A request for `/openapi.json` gets the last document for this long, unless the keyspaces have changed.
+/// How long `/openapi.json` is served from the cache, unless the keyspaces have changed.
 pub(super) const DOCUMENT_AGE_MAX_NS: u64 = 2_000_000_000;
 
-/// The time for a body, and for an answer that its client does not read.
+/// How long a client may take to send a body, and how long it may leave a response unread.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A connection that brings no whole head of a request for this long is closed.
+/// A connection is closed if it does not send the complete headers of a request within this time.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// With a small budget or few descriptors, fewer. Further connections are closed.
+/// The maximum number of client connections. A small memory budget or a low file descriptor limit reduces it. Further
+/// connections are closed.
 pub(super) const CONNECTIONS_MAX: usize = 4_096;
 
-/// Connections that are WebSockets; with a small budget, fewer. More get `unavailable`.
+/// The maximum number of WebSockets. A small memory budget reduces it. Further WebSockets get `unavailable`.
 pub(super) const SOCKETS_MAX: usize = 1_024;
 
-/// A longer `Idempotency-Key` gets `bad_input`.
+/// The maximum length of an `Idempotency-Key`. A longer key gets `bad_input`.
 pub(super) const KEY_BYTES_MAX: usize = 255;
 
-/// POSTs with keys that are under way. More get `unavailable`. Each takes one of the client's 4,096 sessions meanwhile,
-/// and WebSockets need theirs.
+/// The maximum number of POSTs with an `Idempotency-Key` in flight. Further ones get `unavailable`. Each uses one of
+/// the cluster client's 4,096 sessions, and enough sessions must remain for the WebSockets.
 pub(super) const KEYED_POSTS_MAX: usize = 1_024;
 
-/// Requests of one WebSocket that are not answered yet. At this many, the gateway stops reading from it.
+/// The maximum number of unanswered requests on one WebSocket. At the limit, the gateway stops reading from that
+/// socket.
 pub(super) const UNANSWERED_MAX: usize = 256;
 
-/// The same for their bytes. With one more message, they still fit among the waiting commands of a session.
+/// The total size of unanswered requests at which the gateway stops reading from a WebSocket. Even with one more
+/// message, they fit into the session's queue of waiting commands.
 pub(super) const UNANSWERED_BYTES_MAX: usize = 4 << 20;
 
-/// How long a closed WebSocket is still read. A reset would destroy the last messages before the client has them.
+/// How long the gateway keeps reading from a WebSocket that it has closed. Closing the socket with unread data would
+/// send a TCP reset, which can destroy the last messages before the client has read them. The other steps of closing
+/// use this timeout too.
 pub(super) const LINGER: Duration = Duration::from_secs(1);
 
-/// The timeout of the gateway's sessions. The client of a WebSocket may rely on its locks for five seconds after a
-/// command, by its own clock. Those five seconds are nine tenths of this timeout, rounded down, so that the promise
-/// holds while a clock is slewed: see `margay_client::clock::reliable_until_ns`.
+/// The timeout of the gateway's sessions. A WebSocket client may rely on its locks for five seconds after a command, by
+/// its own clock. Five seconds are nine tenths of this timeout, rounded down. The margin keeps the guarantee while a
+/// time daemon slews a clock: see `margay_client::clock::reliable_until_ns`.
 pub(super) const SESSION_TIMEOUT_MS: u32 = 5_600;

@@ -1,7 +1,8 @@
-//! The connection of a WebSocket, which pays for its buffers before they grow.
+//! Wraps the connection of a WebSocket, and reserves memory before the WebSocket's read buffer grows.
 //!
-//! The buffer of a WebSocket stays as large as its largest message, so that is what it pays for as long as it lives.
-//! Without room a large message waits. To refuse it would end the session, and its locks.
+//! The read buffer stays as large as the largest message so far, so that size stays reserved until the connection ends.
+//! If the memory pool is exhausted, reading a large message waits. Refusing the message would end the client's session,
+//! and release its locks.
 
 use super::limits::{BODY_BYTES_MAX, SMALL_BYTES_MAX};
 use crate::memory_pool::Reservation;
@@ -14,14 +15,14 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// The pause between two looks for room.
+/// The pause between two attempts to reserve memory.
 const RETRY: Duration = Duration::from_millis(50);
 
 pub(super) struct MeteredConnection {
     connection: TokioIo<Upgraded>,
     reservation: Reservation,
     largest_bytes: usize,
-    /// What was read since the last whole message.
+    /// The number of bytes read since the last complete message.
     read_bytes: usize,
     waiting: Option<Pin<Box<Sleep>>>,
 }
@@ -37,14 +38,15 @@ impl MeteredConnection {
         }
     }
 
-    /// A message of this size has arrived whole.
+    /// Records that a complete message of this size has arrived.
     pub(super) fn on_message(&mut self, bytes: usize) {
         self.largest_bytes = self.largest_bytes.max(bytes);
         self.read_bytes = 0;
         self.reservation.force(self.largest_bytes);
     }
 
-    /// Is it the gateway that does not read?
+    /// Returns whether reading is paused for lack of memory. In that case, silence on the connection is not the
+    /// client's fault.
     pub(super) const fn is_waiting(&self) -> bool {
         self.waiting.is_some()
     }
@@ -56,7 +58,8 @@ impl AsyncRead for MeteredConnection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // It pays for the largest message at once. Otherwise many half messages could wait for each other.
+        // Reserve the maximum message size in one step. Otherwise many partly read messages could deadlock, each
+        // waiting for memory that the others hold.
         while self.read_bytes > SMALL_BYTES_MAX.max(self.largest_bytes)
             && self.reservation.resize(BODY_BYTES_MAX).is_err()
         {

@@ -1,4 +1,4 @@
-//! The text of `/metrics`.
+//! Collects the gateway's metrics, and renders them for `/metrics` in Prometheus's text format.
 
 use super::outcome::{Outcome, status_of};
 use prometheus_client::encoding::prometheus_text::encode;
@@ -9,7 +9,7 @@ use prometheus_client::registry::Registry;
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What is counted as it happens.
+/// The counters that are updated while requests run. Gauges are passed to `text` instead.
 #[derive(Default)]
 pub(super) struct Metrics {
     requests: Family<[(&'static str, &'static str); 1], Counter>,

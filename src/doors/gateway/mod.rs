@@ -1,13 +1,14 @@
-//! Described machines as JSON over HTTP and WebSockets, for programs in any language.
+//! The gateway: a proxy that serves state machines as JSON over HTTP and WebSockets, for programs in any language. It
+//! works for each machine that has a *description*, the schema from which JSON is converted to the machine's encoding.
 //!
 //! ```text
-//!   server ── routes ──┬── POST ───────────┬── request ── keyspaces ── one client
-//!                      ├── socket: a session ┘      │
-//!                      └── openapi               outcome: applied, refused or unknown
+//!   server ── routes ──┬── POST ──────────────────┬── request ── keyspaces ── one cluster client
+//!                      ├── socket (own session) ──┘      │
+//!                      └── openapi                    outcome: applied, refused or unknown
 //! ```
 //!
-//! One thread does everything but the handshakes of TLS and the work on large bodies and events. Several gateways can
-//! serve one cluster.
+//! One thread does all the work, except for TLS handshakes and the conversion of large bodies and events. Several
+//! gateways can serve the same cluster.
 
 mod caller;
 mod capacity;

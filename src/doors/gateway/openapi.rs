@@ -1,4 +1,4 @@
-//! `/openapi.json`: each operation of each keyspace that the gateway can serve now.
+//! Builds `/openapi.json`, which describes each operation of each keyspace that the gateway can currently serve.
 
 use super::idempotency;
 use super::keyspaces::{Keyspaces, ServedKeyspace};
@@ -9,10 +9,10 @@ use futures_util::future::join_all;
 use margay_json::{Kind, Operation};
 use serde_json::{Map, Value, json};
 
-/// Keyspaces that are looked up at the same time.
+/// The number of keyspaces that are looked up concurrently.
 const AT_ONCE: usize = 64;
 
-/// What is said of a command that holds something for its session.
+/// The note for a command that acquires something, such as a lock, until its session ends.
 pub(super) const HOLDS: &str = "holds something until its session ends, and all POSTs to a gateway share one session: \
                                 send it through the WebSocket /v1/KEYSPACE/session";
 
@@ -33,7 +33,7 @@ pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
                 }
                 Ok(served) => served,
             };
-            // Sessions are renewed on this thread, too.
+            // Yield between keyspaces, because this thread must also keep the sessions alive.
             tokio::task::yield_now().await;
             paths.extend(paths_of(keyspace, &served));
             for (name, schema) in served.description.definitions() {
@@ -175,7 +175,7 @@ fn idempotency_key() -> Value {
     json!({"name": idempotency::HEADER, "in": "header", "description": about, "schema": schema})
 }
 
-/// The parameters of which a spread keyspace needs one.
+/// Returns the URL parameters that select a group. Only a keyspace that is spread over several groups has them.
 fn routing_parameters(served: &ServedKeyspace) -> Vec<Value> {
     fn parameter(name: &str, about: &str, schema: Value) -> Value {
         json!({"name": name, "in": "query", "description": about, "schema": schema})
@@ -195,7 +195,7 @@ fn routing_parameters(served: &ServedKeyspace) -> Vec<Value> {
     }
 }
 
-/// Gives the fields of each variant of an enum a name of their own. Generators of clients fail without one.
+/// Moves the fields of each enum variant into a named schema of their own. Client generators fail on unnamed variants.
 fn name_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value>) {
     let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut);
     let fields = variants
@@ -240,7 +240,7 @@ fn failure(cause: Cause) -> Value {
     })
 }
 
-/// A schema whose references lead to where this document has the types of its machine.
+/// Returns a copy of `schema` whose references point to the machine's types under `#/components/schemas`.
 fn relink_schema(schema: &Value, served: &ServedKeyspace) -> Value {
     let field = |(key, value): (&String, &Value)| {
         let name = value.as_str().and_then(|it| it.strip_prefix("#/$defs/"));
@@ -257,7 +257,8 @@ fn relink_schema(schema: &Value, served: &ServedKeyspace) -> Value {
     }
 }
 
-/// Tools for OpenAPI fail on the `prefixItems` of a tuple, so they get a list of any of its types.
+/// Rewrites the schema of a tuple as a list whose items may have any of the tuple's types, because OpenAPI tools fail
+/// on `prefixItems`.
 fn with_plain_items(mut schema: Map<String, Value>) -> Value {
     if let Some(Value::Array(types)) = schema.get("prefixItems").cloned() {
         let items = match &types[..] {

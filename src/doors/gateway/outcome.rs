@@ -1,4 +1,10 @@
-//! What the gateway says about a request. Its status is what is known: applied or answered, refused, or unknown.
+//! Turns the result of a command or query into the gateway's JSON response.
+//!
+//! The field `status` tells the client whether it may repeat a command. It is `applied` (or `answered` for a query),
+//! `refused` if the request had no effect, or `unknown`.
+//!
+//! A *take* is the command `Take` of the built-in queue, which leases items to the caller. Its output omits large
+//! items, and the gateway fetches those separately.
 
 use super::limits::SMALL_BYTES_MAX;
 use super::paging::Paging;
@@ -18,33 +24,33 @@ use std::fmt::{Display, Write};
 use std::sync::Arc;
 
 pub(super) type Outcome = Result<Success, Failure>;
-/// The same before the output is JSON.
+/// The outcome of a request before its output is converted to JSON.
 pub(super) type EncodedOutcome = Result<Output, Failure>;
 
-/// A request with its output.
+/// A request that succeeded, with its output as JSON.
 pub(super) struct Success {
     pub(super) kind: Kind,
     json: String,
-    /// Only for commands of the level `linearizable`.
+    /// Whether all sessions have received the command's events. Set only for commands of the level `linearizable`.
     is_received: Option<bool>,
-    /// Whether an earlier POST with the same idempotency key has caused the output.
+    /// Whether the output comes from an earlier POST with the same idempotency key.
     is_repeated: bool,
     token: Option<Token>,
     warning: Option<String>,
-    /// Pays for a large output.
+    /// Covers the memory of `json`.
     pub(super) reservation: Reservation,
 }
 
-/// A request without an output.
+/// A request that produced no output. `cause` says whether it may have been applied.
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     pub(super) cause: Cause,
     mistake: Mistake,
-    /// Its message has yet to name the full nodes.
+    /// Whether this is a refusal for lack of space, to which `name_full_nodes` must still add the full nodes.
     lacks_space: bool,
 }
 
-/// Why there is no output.
+/// The reason why a request has no output. `facts` explains each variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     NoOutput,
@@ -75,7 +81,7 @@ impl Cause {
         Self::Unknown,
     ];
 
-    /// The status of HTTP, the code in the JSON, and what it means.
+    /// Returns the HTTP status, the error code for the JSON response, and a description.
     pub(super) const fn facts(self) -> (u16, &'static str, &'static str) {
         match self {
             Self::NoOutput => (202, "no_output", "Applied, but its output is lost."),
@@ -132,7 +138,7 @@ impl From<Mistake> for Failure {
     }
 }
 
-/// For a request that is known to have changed nothing.
+/// Use this conversion only for a request that is known to have changed nothing.
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         match &error {
@@ -175,7 +181,7 @@ impl From<TokenError> for Failure {
     }
 }
 
-/// A request on its way to the cluster, with what its output needs to become JSON.
+/// A request in flight to the cluster, with the information needed to convert its output to JSON.
 pub(super) struct PendingCall {
     description: Arc<Description>,
     kind: Kind,
@@ -204,7 +210,8 @@ impl PendingCall {
         self.kind == Kind::Command && self.paging.is_some()
     }
 
-    /// A take gets its items whatever room there is. So none is sent while earlier ones have overdrawn the room.
+    /// Refuses a take while the memory pool is over its limit. The items of a take are fetched regardless of that
+    /// limit, so further takes would exceed it even more.
     pub(super) fn admit(self, pool: &MemoryPool) -> Result<Self, Failure> {
         match self.is_take() && pool.is_overdrawn() {
             true => Err(ReserveError::Exhausted.into()),
@@ -236,7 +243,7 @@ impl PendingCall {
         })
     }
 
-    /// `reservation` pays for the answer.
+    /// Wraps the reply to a query, and resizes `reservation` to cover it.
     pub(super) fn on_reply(self, reply: Reply, mut reservation: Reservation) -> EncodedOutcome {
         reservation.resize(reply.bytes.len())?;
         Ok(Output {
@@ -249,7 +256,8 @@ impl PendingCall {
     }
 }
 
-/// An output as the machine has encoded it. It has its place among the other answers before it becomes JSON.
+/// An output in the machine's encoding. A WebSocket puts outputs into order in this form, before it converts them to
+/// JSON.
 pub(super) struct Output {
     call: PendingCall,
     reply: Reply,
@@ -263,7 +271,7 @@ impl Output {
         self.call.kind
     }
 
-    /// Of its entry, or of the state on which it ran.
+    /// Returns the log index of the command's entry, or of the state on which the query ran.
     pub(super) const fn index(&self) -> u64 {
         self.reply.index.number()
     }
@@ -273,7 +281,8 @@ impl Output {
         paging.is_some_and(|it| it.lacks_items(&self.reply.bytes))
     }
 
-    /// Fetches what it lacks, through the shared session of its group. Another thread writes a large one.
+    /// Converts the output to JSON, on the worker thread if it is large. Omitted items and truncated values are first
+    /// fetched through `shared`, the group's shared session.
     pub(super) async fn write(
         self,
         shared: &Session<AnyMachine>,
@@ -307,7 +316,7 @@ impl Output {
             };
             let pay = |more| {
                 match kind == Kind::Command {
-                    // Its items are leased, and a refusal would cost them a try.
+                    // The items are already leased, so failing here would use up one of their delivery attempts.
                     true => reservation.force(reservation.bytes() + more),
                     false => reservation.grow(more)?,
                 }
@@ -324,7 +333,7 @@ impl Output {
             .unwrap_or_else(|| Err(Mistake::new("the output cannot be written")));
         let json = json.map_err(|it| failed(Cause::Refused.of(it)))?;
         match kind == Kind::Command {
-            // It cannot be asked for again.
+            // A command's output cannot be requested again, so keep it even if the pool is exhausted.
             true => reservation.force(json.len()),
             false => reservation.resize(json.len())?,
         }
@@ -340,7 +349,7 @@ impl Output {
     }
 }
 
-/// Puts the full nodes into a refusal for lack of space.
+/// If the outcome is a refusal for lack of space, adds the full nodes to its message.
 pub(super) async fn name_full_nodes(
     outcome: &mut EncodedOutcome,
     full_nodes: &FullNodes,
@@ -352,7 +361,7 @@ pub(super) async fn name_full_nodes(
     }
 }
 
-/// The status of a request that has its output.
+/// Returns the `status` of a request that succeeded.
 pub(super) fn status_of(kind: Kind) -> &'static str {
     match kind == Kind::Command {
         true => "applied",
@@ -367,7 +376,7 @@ pub(super) fn status_code(outcome: &Outcome) -> StatusCode {
     StatusCode::from_u16(number).expect("the table has only such numbers")
 }
 
-/// The outcome as an object of JSON. `before` has fields to begin with, each followed by a comma.
+/// Renders the outcome as a JSON object. `before` has JSON fields to put first, each followed by a comma.
 pub(super) fn text(before: &str, outcome: &Outcome) -> String {
     let success = match outcome {
         Ok(success) => success,
@@ -382,7 +391,7 @@ pub(super) fn text(before: &str, outcome: &Outcome) -> String {
     };
     let mut text = String::with_capacity(success.json.len() + 256);
     let (status, output) = (status_of(success.kind), &success.json);
-    // A string takes every write.
+    // Writing to a `String` cannot fail.
     let _ = write!(text, r#"{{{before}"status":"{status}","output":{output}"#);
     if let Some(is_received) = success.is_received {
         let _ = write!(text, r#","received":{is_received}"#);

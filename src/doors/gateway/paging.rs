@@ -1,5 +1,6 @@
-//! Makes the outputs of the ready machines whole. A queue leaves a large item out, and `kv` gives only the beginning of
-//! a long value. The Rust client fetches the rest by itself, and so do the callers of this.
+//! Completes the outputs of the built-in state machines. The machine `queue` omits large items from its output, and
+//! `kv` returns only the beginning of a long value. The Rust client fetches the rest automatically. This file does the
+//! same for callers that use JSON.
 
 use margay_client::Reply;
 use margay_json::{Description, Kind, Operation};
@@ -11,11 +12,12 @@ use margay_types::OperationId;
 type TakeOutput = Result<Taken, queue::Refused>;
 type KvOutput<T> = Result<T, kv::Refused>;
 
-/// A call whose output may lack bytes.
+/// A call to a built-in state machine whose output may omit large queue items or truncate long values. `complete`
+/// fetches the missing bytes.
 #[derive(Debug)]
 pub struct Paging {
     paged: PagedOperation,
-    /// The query for the rest.
+    /// The query that fetches the missing bytes.
     rest: OperationId,
     input: Vec<u8>,
 }
@@ -30,7 +32,8 @@ enum PagedOperation {
 }
 
 impl Paging {
-    /// `None` for an operation whose output is always whole.
+    /// Returns the paging for a call of `operation` with this encoded input. Returns `None` if the operation's output
+    /// is always complete.
     #[must_use]
     pub fn of(description: &Description, operation: &Operation, input: &[u8]) -> Option<Self> {
         let (paged, rest) = match (description.name()?, operation.name()) {
@@ -49,18 +52,22 @@ impl Paging {
         })
     }
 
-    /// Is this the output of a take that has left items out? They have about a mebibyte together.
+    /// Returns whether `output` comes from a queue's `Take` and omits items. The omitted items have up to about 1 MiB
+    /// in total.
     pub(super) fn lacks_items(&self, output: &[u8]) -> bool {
         let lacks = |taken: Taken| taken.items.iter().any(|it| it.is_left_out);
         self.paged == PagedOperation::Take
             && TakeOutput::decode(output).is_ok_and(|it| it.is_ok_and(lacks))
     }
 
-    /// Fetches what the output lacks. `ask` sends a linearizable query to the same group. `reserve` hears of the bytes
-    /// that the output grows by, and may refuse them.
+    /// Fetches the bytes that `output` lacks, and returns the complete encoded output.
+    ///
+    /// `ask` must send a linearizable query to the group that produced the output. `reserve` is called with the size of
+    /// each fetched item or value, and may fail to stop the output from growing.
     ///
     /// # Errors
-    /// Those of the two, or `gone` with the reason why the bytes cannot be had.
+    /// Returns the errors of `ask` and `reserve`. If the bytes are no longer available, returns the error that `gone`
+    /// builds from the reason.
     pub async fn complete<E, F: Future<Output = Result<Reply, E>>>(
         &self,
         output: Vec<u8>,
@@ -103,7 +110,8 @@ impl Paging {
         })
     }
 
-    /// The page, who has asked for it, and the longest value that it wants whole.
+    /// Decodes the output of a `kv` query. Returns the page, the caller named in the query, and the length up to which
+    /// the query wants values complete.
     fn page_of<'a>(&'a self, output: &'a [u8]) -> Option<(AnyPage<'a>, Option<Caller<'a>>, u64)> {
         let (caller, changes) = match self.paged {
             PagedOperation::Take | PagedOperation::Range => (None, None),

@@ -1,4 +1,4 @@
-//! The requests of a WebSocket that are under way, and the order in which their answers leave.
+//! Tracks the requests of a WebSocket that are in flight, and sorts their answers into the order of the Raft log.
 
 use super::outcome::EncodedOutcome;
 use futures_util::future::BoxFuture;
@@ -8,10 +8,11 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::Poll;
 
-/// The id of a request as JSON, the size of its message, and what became of it.
+/// The id of a request as JSON text, the size of its message, and its outcome.
 pub(super) type Answer = (String, usize, EncodedOutcome);
 
-/// Where an answer stands in the log. At one index, the command comes first, then its events, and then queries.
+/// The position of an answer in the order of the log. At the same index, the command's answer comes first, then the
+/// command's events, and then the answers to queries.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct AnswerPosition {
     index: u64,
@@ -25,7 +26,7 @@ pub(super) struct PendingRequests {
 }
 
 impl AnswerPosition {
-    /// A request that has failed stands before all.
+    /// Returns the position of an answer. A failed request gets the lowest position.
     fn of((_, _, outcome): &Answer) -> Self {
         outcome.as_ref().map_or(Self::default(), |done| Self {
             index: done.index(),
@@ -33,7 +34,7 @@ impl AnswerPosition {
         })
     }
 
-    /// Whether the events of the entry with this index come before it.
+    /// Returns whether the events of the log entry at `index` must be sent before this answer.
     pub(super) fn reflects(self, index: u64) -> bool {
         index < self.index + u64::from(self.is_query)
     }
@@ -60,8 +61,10 @@ impl PendingRequests {
         self.queries.push(query);
     }
 
-    /// All answers that are there, in their order. Unlike a stream of futures, it never says `Pending` only to be
-    /// fair, which would let a later event overtake an answer.
+    /// Waits for at least one answer, and returns all available answers in order.
+    ///
+    /// This polls the futures directly. A stream of futures may return `Pending` for fairness although an answer is
+    /// ready, which would let a later event overtake that answer.
     pub(super) async fn ready(&mut self) -> Vec<(AnswerPosition, Answer)> {
         poll_fn(|context| {
             let (mut answers, mut position) = (Vec::new(), AnswerPosition::default());

@@ -1,4 +1,5 @@
-//! What a request asks for besides its input: the parameters of a URL, or the fields of a message.
+//! The parameters of a gateway request, other than its input. They come from the URL, or from the fields of a WebSocket
+//! message.
 
 use super::idempotency::Key;
 use super::outcome::Failure;
@@ -8,13 +9,13 @@ use margay_json::Mistake;
 use margay_types::OperationId;
 use percent_encoding::percent_decode_str;
 
-/// The first is the default.
+/// The consistency levels of commands, by name. The first is the default.
 pub(super) const COMMAND_LEVELS: [(&str, Until); 2] = [
     ("sequential", Until::Applied),
     ("linearizable", Until::Received),
 ];
 
-/// The first is the default.
+/// The consistency levels of queries, by name. The first is the default.
 pub(super) const QUERY_LEVELS: [(&str, QueryLevel); 4] = [
     ("linearizable", QueryLevel::Linearizable),
     ("bounded", QueryLevel::BoundedLinearizable),
@@ -28,12 +29,12 @@ pub(super) struct Parameters {
     pub(super) group: Option<String>,
     pub(super) level: Option<String>,
     pub(super) token: Option<String>,
-    /// Only a POST of a command has one, from its header.
+    /// The key from the header `Idempotency-Key`. Only a command that is sent by POST can have one.
     pub(super) idempotency: Option<Key>,
 }
 
 impl Parameters {
-    /// Reads the query of a URL, which may have the `known` parameters.
+    /// Parses the query string of a URL. Fails if a parameter is repeated, or is not among the `known` ones.
     pub(super) fn of_url(query: Option<&str>, known: &[&str]) -> Result<Self, Mistake> {
         let mut parameters = Self::default();
         let pairs = query.unwrap_or_default().split('&');
@@ -65,7 +66,8 @@ impl Parameters {
         level.ok_or_else(|| Mistake::unknown("level", name, names).in_field("level"))
     }
 
-    /// Asks a query at this level, and not before the token.
+    /// Runs a query at the requested consistency level. If the request has the token of an earlier answer, the query
+    /// sees at least the state of that answer.
     pub(super) async fn query(
         &self,
         client: &Client,

@@ -1,4 +1,5 @@
-//! Answers requests of HTTP.
+//! Routes and answers the gateway's HTTP requests: commands and queries by POST, WebSocket upgrades, and the pages for
+//! health, metrics and OpenAPI.
 
 use super::caller::Caller;
 use super::capacity::Capacity;
@@ -37,10 +38,10 @@ use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body
 type Request = hyper::Request<Incoming>;
 type Response = hyper::Response<Full<Bytes>>;
 
-/// Where a request leaves the WebSocket that its connection is about to become.
+/// The slot through which a request handler passes an accepted WebSocket to the task that owns the connection.
 pub(super) type Upgrade = Mutex<Option<(OnUpgrade, Socket)>>;
 
-/// How long a machine waits for slow receivers, unless its author has chosen otherwise.
+/// How long a state machine waits by default until slow sessions have received a command's events.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const JSON: &str = "application/json";
@@ -52,14 +53,14 @@ pub(super) struct Routes {
     pub(super) keyspaces: Keyspaces,
     pub(super) capacity: Arc<Capacity>,
     pub(super) metrics: Arc<Metrics>,
-    /// Known once the gateway has its address.
+    /// The rule for accepted `Host` headers. It is set once the gateway knows its listening address.
     pub(super) hosts: OnceLock<HostRule>,
     keyed: KeyedPosts,
-    /// The last `/openapi.json`, with the version of its map and the time when it was made.
+    /// The cached `/openapi.json`, with the version of the cluster map and the time at which it was built.
     document: tokio::sync::Mutex<Option<(Index, u64, Bytes)>>,
 }
 
-/// The text of an answer, which is paid for until its connection lets go of it.
+/// The body of a response, whose memory stays reserved until the connection drops it.
 struct ReservedText {
     text: String,
     _reservation: Option<Reservation>,
@@ -121,7 +122,8 @@ impl Routes {
                 "the gateway is asked by a foreign name; unless that is your proxy, add --refuse-other-hosts"
             );
         }
-        // Browsers name the page in each POST and WebSocket. Otherwise any page could use the network of its reader.
+        // Browsers send `Origin` with each POST and WebSocket request. Without this check, any web page could call a
+        // gateway in its visitor's network.
         let Some(origin) = request.headers().get(header::ORIGIN).cloned() else {
             return self
                 .route(request, caller, upgrade)
@@ -150,7 +152,7 @@ impl Routes {
         caller: &Caller,
         upgrade: &Upgrade,
     ) -> Result<Response, Failure> {
-        // A client that is still sending would miss a refusal, so the body comes first.
+        // Read the body first, because a client that is still sending would miss an error response.
         let (body, _reservation) = self
             .body(&mut request)
             .await
@@ -180,7 +182,8 @@ impl Routes {
         let keyspaces = &self.keyspaces;
         match route {
             Route::Call(keyspace, kind, name) => {
-                // The commands of readers subscribe to events, which only a WebSocket hears.
+                // By POST, every command needs `write`. The commands that readers may send subscribe to events, which
+                // only a WebSocket can receive.
                 let role = if kind == Kind::Query {
                     Role::Read
                 } else {
@@ -225,7 +228,7 @@ impl Routes {
         )
     }
 
-    /// All who ask at about the same time get one document.
+    /// Returns `/openapi.json`. Callers that ask at about the same time share one document.
     async fn document(&self) -> Result<Bytes, Failure> {
         let map = self.keyspaces.client.driver().refresh_map().await?;
         let mut last = self.document.lock().await;
@@ -274,7 +277,8 @@ impl Routes {
         let session = served.session(parameters, key.as_deref())?;
         let warning = served.check_group(&session, key.as_deref())?;
         let pending = PendingCall::new(description, operation, &bytes, warning);
-        // A take waits before its lease begins, and learns only then whether those before it have left room.
+        // A queue's `Take` waits for its permit before it is sent, so that the wait does not use up its lease. Only
+        // then does `admit` check whether earlier takes have exhausted the memory.
         let _permit = match pending.is_take() {
             true => Some(
                 self.capacity
@@ -287,7 +291,8 @@ impl Routes {
         let client = &self.keyspaces.client;
         let output = if kind == Kind::Query {
             if parameters.level(&QUERY_LEVELS)? < QueryLevel::BoundedLinearizable {
-                // It is asked outside any session, and could otherwise go back behind an answer of this gateway.
+                // The query runs outside any session. Without the token, it could see an older state than an earlier
+                // answer of this gateway.
                 Box::pin(async { client.at_least(&session.token().await?).await }).await?;
             }
             let _permit = self
@@ -321,7 +326,8 @@ impl Routes {
     ) -> Result<Fate<Delivered<Reply>>, Failure> {
         let (client, limit) = (&self.keyspaces.client, self.settings.timeout);
         if client.state() == ClientState::Suspended {
-            // Once the session has the command, its outcome could only be unknown.
+            // Wait for a connection first. Once the session has the command, a timeout could only be reported as
+            // `unknown`.
             let reached = timeout(limit, client.changed(ClientState::Suspended));
             Box::pin(reached).await.map_err(|_| unreached())?;
         }
@@ -331,14 +337,16 @@ impl Routes {
                 .call_encoded(operation.id(), bytes, until)
                 .await);
         }
-        // In the shared session, all later commands would wait for its receivers, too.
+        // Use a separate session. In the shared session, all later commands would also wait until this command's events
+        // are received.
         let own = Box::pin(shared.open())
             .await?
             .within(limit + RECEIPT_TIMEOUT);
         Ok(Box::pin(own.call_encoded(operation.id(), bytes, until)).await)
     }
 
-    /// Opens the session before the upgrade, so that a failure has a status of HTTP.
+    /// Accepts a WebSocket request. Opens the session before the upgrade, so that a failure can be reported with an
+    /// HTTP status.
     async fn open(
         &self,
         keyspace: &str,
@@ -367,7 +375,8 @@ impl Routes {
         Ok(response)
     }
 
-    /// Reads a body. One that is refused is still read for a while, unless its client waits for leave to send it.
+    /// Reads the body of a request. A refused body is still read up to a limit, unless it is too large and the client
+    /// waits for `100 Continue` before sending it.
     async fn body(&self, request: &mut Request) -> Result<(Bytes, Reservation), Failure> {
         let too_large =
             || Cause::TooLarge.because(format!("a body has at most {BODY_BYTES_MAX} bytes"));
@@ -402,7 +411,8 @@ impl Routes {
     }
 }
 
-/// A query changes nothing, so its `Idempotency-Key` is passed over. Some libraries send one with every POST.
+/// Returns the parameters of a POST. The `Idempotency-Key` of a query is ignored, because a query changes nothing and
+/// some libraries send a key with every POST.
 fn parameters_of(
     request: &Request,
     kind: Kind,
@@ -425,9 +435,10 @@ fn internal_failure() -> Failure {
     Cause::Refused.because("the gateway has failed at this request")
 }
 
-/// The answer that makes a connection a WebSocket, or else its refusal.
+/// Returns the response that upgrades the connection to a WebSocket. If the request is not a valid handshake, the error
+/// is the response that refuses it.
 fn handshake(request: &mut Request) -> Result<Response, Box<Response>> {
-    // A header may come as several lines, of which the library reads only the first.
+    // The header `Connection` may be split over several lines, but the WebSocket library reads only the first.
     let lines = request
         .headers()
         .get_all(header::CONNECTION)
@@ -475,7 +486,8 @@ fn refusal(failure: Failure) -> Response {
     response_of(Err(failure))
 }
 
-/// The origin is allowed, so its pages may send any header, such as those of a proxy or of tracing.
+/// Answers a CORS preflight request from an allowed origin. Its pages may send any header, such as those for a proxy or
+/// for tracing.
 fn preflight(request: &Request) -> Response {
     let mut response = Response::default();
     *response.status_mut() = StatusCode::NO_CONTENT;

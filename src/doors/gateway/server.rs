@@ -1,4 +1,4 @@
-//! Accepts the connections of a gateway, and ends them when it stops.
+//! Starts a gateway (the JSON proxy), accepts its connections, and shuts them down when it stops.
 
 use super::caller::{Caller, distrusted};
 use super::capacity::Capacity;
@@ -25,7 +25,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// A gateway that is connected to its cluster.
+/// A proxy that serves state machines as JSON over HTTP and WebSockets, and that is connected to its cluster.
 pub struct Gateway {
     routes: Arc<Routes>,
     runtime: Runtime,
@@ -39,10 +39,10 @@ impl fmt::Debug for Gateway {
 }
 
 impl Gateway {
-    /// Connects to the cluster. It blocks, so it must not be called in a task of Tokio.
+    /// Connects to the cluster. Blocks, so it must not be called in a Tokio task.
     ///
     /// # Errors
-    /// As the client's `connect`.
+    /// Fails like the client's `connect`, for example with `NotReached` if no node responds in time.
     pub fn connect(settings: Settings) -> Result<Self, ClientError> {
         let (addresses, limit) = (&settings.addresses, settings.timeout);
         let failed = |error: io::Error| ClientError::NotReached {
@@ -66,18 +66,19 @@ impl Gateway {
         Ok(Self { routes, runtime })
     }
 
-    /// Serves on this thread until `should_stop` says so. Then it answers the requests that are under way, and closes
-    /// all sessions.
+    /// Serves clients on this thread until `should_stop` returns true. Then answers the requests in progress, and
+    /// closes all sessions.
     ///
     /// # Errors
-    /// If the listener cannot be used.
+    /// Fails if the listener cannot be used, or if the thread for TLS handshakes cannot be started.
     pub fn serve(
         self,
         listener: std::net::TcpListener,
         should_stop: impl Fn() -> bool,
     ) -> io::Result<()> {
         listener.set_nonblocking(true)?;
-        // The system ends a connection whose client takes nothing of an answer. Accepted sockets inherit this.
+        // Make the kernel close a connection whose client stops reading a response. Accepted sockets inherit this
+        // option.
         let stall_ms = u32::try_from(STALL_TIMEOUT.as_millis()).expect("it is short");
         rustix::net::sockopt::set_tcp_user_timeout(&listener, stall_ms)?;
         let Self { routes, runtime } = self;
@@ -129,11 +130,12 @@ impl Gateway {
             }
             accepting.abort();
             stop.send_replace(true);
-            // A WebSocket may have promised a lock for the timeout of its session.
+            // A WebSocket client may rely on its locks for one session timeout, so allow at least that long before the
+            // sessions are closed.
             let promised = Duration::from_millis(SESSION_TIMEOUT_MS.into());
             let drain_timeout = routes.settings.timeout.max(promised) + 2 * LINGER;
             let _ = timeout(drain_timeout, slots.drain()).await;
-            // Sessions whose end is not confirmed end by their timeout.
+            // A session whose close is not confirmed expires through its timeout.
             let _ = routes.keyspaces.client.within(LINGER).close().await;
             Ok(())
         })

@@ -1,4 +1,4 @@
-//! What a gateway serves, and how.
+//! The configuration of a gateway (the JSON proxy).
 
 use crate::Budget;
 use margay_client::protocol::IdempotencyKey;
@@ -6,43 +6,49 @@ use margay_json::Catalog;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The settings of a gateway.
+/// The configuration of a gateway, the proxy that serves state machines as JSON over HTTP and WebSockets.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The addresses of nodes, with commas between them.
+    /// The addresses of the cluster's nodes, separated by commas.
     pub addresses: String,
-    /// The name of the cluster, if nodes of another one are to be passed over.
+    /// The name of the cluster. If it is set, the gateway skips the nodes of other clusters.
     pub cluster: Option<String>,
-    /// The machines that it can call.
+    /// The state machines that the gateway can call.
     pub catalog: Catalog,
-    /// How long a request waits for the cluster. The commands of a WebSocket wait for as long as their session lives.
+    /// How long a request waits for the cluster. The commands of a WebSocket instead wait for as long as their session
+    /// is open.
     pub timeout: Duration,
-    /// A WebSocket whose client neither answers pings nor reads for this long is closed, and its session with it.
+    /// How long a WebSocket client may fail to answer pings or to read. After that, the WebSocket and its session are
+    /// closed.
     pub silence_max: Duration,
-    /// The origins whose pages may call from a browser, such as `https://example.com`.
+    /// The origins whose pages may call the gateway from a browser, such as `https://example.com`.
     pub origins: Vec<String>,
-    /// The certificate for its clients. If it comes with authorities, they need certificates, too. Towards the cluster,
-    /// a gateway uses the TLS of its process.
+    /// The TLS certificate that the gateway presents to its clients. If it comes with trusted authorities, the clients
+    /// need certificates too. Connections to the cluster use the TLS configuration of the process instead.
     pub tls: Option<Arc<margay_tls::Store>>,
-    /// With these, each caller gets just what the cluster grants to the name in its certificate.
+    /// The cluster's role grants. If they are set, each caller gets only the rights that the cluster grants to the name
+    /// in its certificate.
     pub roles: Option<Arc<crate::Roles>>,
-    /// Whether probes are answered in plain text, although the port has TLS.
+    /// Whether health probes are also answered in plain HTTP on a port that uses TLS.
     pub has_open_probes: bool,
-    /// Whether only requests for localhost or an IP address are answered.
+    /// Whether a request is refused if its `Host` header names a host other than `localhost`, a subdomain of
+    /// `localhost` or an IP address.
     pub refuses_other_hosts: bool,
-    /// The memory for all that its callers cause.
+    /// The memory that all callers together can make the gateway use.
     pub budget: Budget,
-    /// Whether a command that holds something for its session is refused by POST, whose callers share one session.
+    /// Whether a POST is refused if its command acquires something, such as a lock, until its session ends. POSTs share
+    /// one session, which does not end when a caller goes away.
     pub refuses_holding_posts: bool,
-    /// Whether an input is refused, and not only warned of, if the URL has chosen another group than that of its key.
+    /// Whether a request is refused if its URL selects another group than the key in its input does. Otherwise the
+    /// response only has a warning.
     pub refuses_wrong_groups: bool,
-    /// How long a group remembers an `Idempotency-Key` after its last use: from a second to ten minutes.
+    /// How long a group remembers an `Idempotency-Key` after its last use. The range is one second to ten minutes.
     pub idempotency_time: Duration,
 }
 
 impl Settings {
-    /// The default settings.
+    /// Returns the default settings for serving the machines in `catalog` from the nodes at `addresses`.
     #[must_use]
     pub fn new(addresses: &str, catalog: Catalog) -> Self {
         Self {

@@ -1,9 +1,11 @@
-//! A WebSocket, which is one session.
+//! Serves one WebSocket of the gateway. Each WebSocket has its own session in the cluster.
 //!
-//! Its commands get their places in the order of their messages, and have no deadline: one that timed out would leave a
-//! gap in that order. Answers and events leave in the order of the log. The session is closed when the socket ends,
-//! and the socket when the session does. But unless the client has closed the socket, it may still rely on its locks
-//! for one timeout after its last command.
+//! Commands are applied in the order of their messages. They have no deadline, because a command that timed out would
+//! leave a gap in that order. Answers and events are sent in the order of the Raft log.
+//!
+//! The socket is closed when its session ends, and the session is closed when the socket ends. There is one exception.
+//! A client that has not sent a close frame may still rely on its locks for one session timeout after its last command,
+//! so its session stays open until then.
 
 use super::caller::Caller;
 use super::capacity::Capacity;
@@ -38,28 +40,30 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{self, CloseFrame, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-/// The pings that a client gets within the time that it may be silent.
+/// The number of timed pings that are sent within `silence_max`, the time for which a client may be silent.
 const PINGS: u32 = 4;
 
-/// A client that works off a backlog reaches the timed pings only at its end. So it meets one this often on its way.
+/// An extra ping is sent with every this many messages. A client that works through a backlog would reach the timed
+/// pings only at its end, and would seem silent until then.
 const MESSAGES_PER_PING: u64 = 8;
 
-/// Stands for no deadline.
+/// A timeout that is long enough to mean no deadline.
 const FOR_EVER: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 
-/// A session that waits for its connection.
+/// An open session whose connection has not been upgraded to a WebSocket yet.
 pub(super) struct Socket {
     caller: Caller,
     keyspace: String,
     served: Arc<ServedKeyspace>,
     session: OwnSession<AnyMachine>,
-    /// Its reads wait for no command and no event of the socket.
+    /// The group's shared session. Unlike reads in `session`, its reads do not wait for this socket's commands or
+    /// events.
     shared: Session<AnyMachine>,
     events: Events<Event>,
     _slot: Arc<OwnedSemaphorePermit>,
 }
 
-/// Why a conversation is over: the code for the client, and the reason.
+/// The reason why a WebSocket ends: the close code for the client, and a description.
 type CloseReason = (CloseCode, String);
 
 struct SocketLoop {
@@ -70,13 +74,15 @@ struct SocketLoop {
     stream: WebSocketStream<MeteredConnection>,
     silence_max: Duration,
     unanswered: PendingRequests,
-    /// Pays for the messages of the requests in `unanswered`.
+    /// The memory reservation for the messages of the requests in `unanswered`.
     requests: Reservation,
-    /// Pays for the buffer of the stream, which stays as large as the largest message that was sent.
+    /// The memory reservation for the write buffer of `stream`, which stays as large as the largest message sent so
+    /// far.
     sent: Reservation,
     is_flushed: bool,
     sent_count: u64,
-    /// Until when the client may rely on what the session holds, once it has asked for such a thing.
+    /// The time until which the client may rely on what its session holds, such as locks. It is `None` until the client
+    /// sends a command that acquires something.
     held_until_ns: Option<u64>,
 }
 
@@ -90,7 +96,8 @@ impl Socket {
         let shared = served.session(parameters, None)?;
         let session = shared.open().await?;
         let events = session.events().await?;
-        // Only the first token asks a replica. Later it would hold up answers and events.
+        // Getting the first consistency token needs a request to a replica. Do that now, because later it would delay
+        // answers and events.
         let _ = session.token().await;
         Ok(Self {
             served,
@@ -166,7 +173,7 @@ impl SocketLoop {
         self.send_json(json!({"type": "opened", "session": session}))
             .await?;
         let (mut ticks, mut silent_ticks) = (interval(self.silence_max / PINGS), 0);
-        // A pause of the gateway is not a silence of the client.
+        // Do not make up for missed ticks, because a pause of the gateway must not count as silence of the client.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let has_capacity = self.unanswered.len() < UNANSWERED_MAX
@@ -197,7 +204,8 @@ impl SocketLoop {
                     self.is_flushed = true;
                 }
             }
-            // Events do not count against Tokio's budget, so a flood of them would keep the thread.
+            // Receiving events does not count against Tokio's cooperative budget, so a flood of them would monopolise
+            // the thread.
             tokio::task::coop::consume_budget().await;
         }
     }
@@ -240,7 +248,7 @@ impl SocketLoop {
         }
     }
 
-    /// Checks the group of a request, and pays for its message.
+    /// Checks that a request belongs to this socket's group, and reserves memory for its message.
     fn admit(&mut self, request: &SocketRequest, size: usize) -> Result<PendingCall, Failure> {
         let Socket { served, shared, .. } = &self.socket;
         let warning = served.check_group(shared, request.routing_key.as_deref())?;
@@ -255,7 +263,8 @@ impl SocketLoop {
         Ok(pending)
     }
 
-    /// One query is always allowed. Without leave for another, it waits for those before it.
+    /// Starts a query. A socket may always have one query in flight. A further query needs a permit, and waits for
+    /// earlier answers while no permit is free.
     async fn begin_query(
         &mut self,
         (id, size): (String, usize),
@@ -342,7 +351,8 @@ impl SocketLoop {
         let lost = |reason: String| json!({"type": "lost", "reason": reason});
         let json_message = match event {
             Ok(event) => {
-                // A hundred sockets that get the same large event would hold up the renewals of all sessions.
+                // Convert a large event on the worker thread. If a hundred sockets converted it here, they would delay
+                // the keep-alives of all sessions.
                 let (description, is_large) = (
                     Arc::clone(&self.socket.served.description),
                     event.0.len() > SMALL_BYTES_MAX,
@@ -365,7 +375,8 @@ impl SocketLoop {
         self.send_json(json_message).await
     }
 
-    /// Tells what becomes known of the requests that are under way, within a short time. The others stay unknown.
+    /// Sends the answers that still arrive for the commands in flight, before the socket is closed. Gives up when no
+    /// answer arrives for `LINGER`. The outcome of the remaining commands stays unknown to the client.
     async fn answer_all(&mut self) -> Result<(), CloseReason> {
         while self.unanswered.has_commands()
             && let Ok(answers) = timeout(LINGER, self.unanswered.ready()).await
@@ -375,14 +386,14 @@ impl SocketLoop {
         Ok(())
     }
 
-    /// Each answer follows the events that it reflects.
+    /// Sends the answers. Before each answer, sends the unread events that precede it in the log.
     async fn answer_in_order(
         &mut self,
         answers: Vec<(AnswerPosition, Answer)>,
     ) -> Result<(), CloseReason> {
         let token = self.socket.session.token().await.ok();
         for (position, (id, size, mut outcome)) in answers {
-            // Here nothing can overtake it meanwhile.
+            // Waiting here is safe, because no other answer or event can be sent meanwhile.
             outcome::name_full_nodes(&mut outcome, &self.capacity.full_nodes, &self.client).await;
             while (self.socket.events.unread_index())
                 .is_some_and(|it| position.reflects(it.number()))
@@ -414,7 +425,7 @@ impl SocketLoop {
         self.metrics.note(&outcome);
         let before = format!(r#""type":"answer","id":{id},"#);
         let text = outcome::text(&before, &outcome);
-        // From here on, `sent` pays.
+        // Release the outcome's reservation. From here on, `sent` covers the text.
         drop(outcome);
         self.feed(Message::text(text)).await
     }
@@ -442,7 +453,8 @@ impl SocketLoop {
         (CloseCode::Policy, reason)
     }
 
-    /// Tells the client first, as far as it listens, because the end of the session gives its locks to others.
+    /// Closes the WebSocket and its session. Tries to notify the client first, because the end of the session passes
+    /// its locks to other clients.
     async fn end(self, (code, reason): CloseReason) {
         let (mut stream, session) = (self.stream, self.socket.session.id());
         if !matches!(
@@ -453,7 +465,8 @@ impl SocketLoop {
         }
         let send_close = async {
             let json_message = json!({"type": "ended", "reason": reason});
-            // After the client's own close these fail, and the flush answers that.
+            // If the client has already sent a close frame, these two calls fail, and the flush sends the reply to that
+            // frame.
             let _ = stream.feed(Message::text(json_message.to_string())).await;
             let reason = "".into();
             let _ = stream.close(Some(CloseFrame { code, reason })).await;

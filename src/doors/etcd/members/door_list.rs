@@ -1,6 +1,7 @@
-//! Tracks which nodes have a door for the same keyspace as this one, and at which URL.
+//! Tracks which nodes run a door (an etcd proxy) for the same keyspace as this door, and at which URLs. These nodes are
+//! reported to etcd's clients as the members of the cluster.
 //!
-//! A node that does not answer stays a member: if it were left out, all members would seem healthy.
+//! A node that does not respond stays in the list. If it were left out, all members would seem healthy.
 
 use margay_client::operator::{Deadline, Line, OperatorError, ask_cluster};
 use margay_types::{GroupId, NodeId};
@@ -18,11 +19,11 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct DoorList {
     map: Map,
     keyspace: String,
-    /// The last answer of each node: the URL of its door, if it has one for `keyspace`.
+    /// The last response of each node: the URL of its door, or `None` if it has no door for `keyspace`.
     door_urls: BTreeMap<NodeId, Option<String>>,
 }
 
-/// Where a node is, and whether it should have a replica of a group.
+/// The address of a node, and whether the node should have a replica of a given Raft group.
 pub(super) struct ReplicaLocation {
     pub(super) node: NodeId,
     pub(super) address: String,
@@ -80,7 +81,7 @@ impl DoorList {
         })
     }
 
-    /// The members of a group that are not among [`Self::doors`].
+    /// Returns the nodes that are members of `group` but are not among [`Self::doors`].
     pub(super) fn unlisted(&self, own: NodeId, group: GroupId) -> Vec<ReplicaLocation> {
         let members = self.map.group(group).into_iter().flat_map(|it| &it.members);
         let unlisted = members.filter(|node| !self.doors(own).any(|it| it.0 == **node));
@@ -89,7 +90,7 @@ impl DoorList {
             .collect()
     }
 
-    /// Each node with a door that a client of this one can reach, with its name and that URL.
+    /// Returns each node whose door the clients of this door can reach, with the node's host name and the door's URL.
     pub(super) fn doors(&self, own: NodeId) -> impl Iterator<Item = (NodeId, &str, String)> {
         let model = self.map.node(own).zip(self.door_urls.get(&own));
         self.map.nodes.iter().filter_map(move |node| {
@@ -119,7 +120,7 @@ fn door_url(
             let has_same_store = state.door_keyspace.as_deref() == Some(keyspace);
             Ok(state.services.door_url.filter(|_| has_same_store))
         }
-        // A node of 0.1.2 does not name the keyspace of its door, and earlier ones run no door.
+        // A node of version 0.1.2 does not report the keyspace of its door, and earlier versions run no door.
         Err(error) if is_too_old(&error) => match line.ask(&ServicesRequest::default(), deadline) {
             Err(error) if is_too_old(&error) => Ok(None),
             services => Ok(services?.door_url),
@@ -128,15 +129,16 @@ fn door_url(
     }
 }
 
-/// The URL of a node that has never answered, if it has the settings of this one. On one host, its ports are as far
-/// apart.
+/// Guesses the door URL of a node that has never responded, assuming that the node is configured like this one. Several
+/// nodes may share a host, so the door's port is assumed to have the same offset from the node's port. The URL has no
+/// host; the caller fills it in.
 fn guess_url(own_url: &str, own_address: &str, address: &str) -> String {
     let (scheme, _) = own_url.split_once("://").unwrap_or_default();
     let port = (split(own_url).1).wrapping_add(split(address).1.wrapping_sub(split(own_address).1));
     format!("{scheme}://:{port}")
 }
 
-/// The host and the port of an address or a URL.
+/// Splits an address or a URL into its host and its port.
 fn split(address: &str) -> (&str, u16) {
     let address = address.rsplit("://").next().unwrap_or(address);
     let parts = address.rsplit_once(':');

@@ -1,7 +1,10 @@
-//! A door that stands for a node, as a member of etcd does: it is as healthy as that node's replica, and the other
-//! members are the nodes that have a door for the same keyspace.
+//! Presents Margay's nodes as the members of an etcd cluster. This applies to a door (an etcd proxy) that is run by a
+//! node.
 //!
-//! So a script that restarts one node after the other, and waits until all members are healthy, keeps the quorum.
+//! Scripts for etcd restart one member after the other, and wait in between until all members are healthy. A door can
+//! serve while its own node's replica is down or behind, so such a script could destroy the quorum. A door therefore
+//! reports itself healthy only while its node's replica of the store (the `kv` keyspace) is healthy. The other members
+//! are the nodes that run a door for the same keyspace.
 
 mod door_list;
 mod replica_monitor;
@@ -22,7 +25,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const REPLICA_PAUSE: Duration = Duration::from_millis(250);
 const LIST_PAUSE: Duration = Duration::from_secs(2);
 
-/// What the door knows of its node and the others.
+/// The door's view of its own node and of the other members.
 pub(super) struct Members {
     own: NodeId,
     state: Mutex<MembersState>,
@@ -31,14 +34,15 @@ pub(super) struct Members {
 struct MembersState {
     list: DoorList,
     replica: ReplicaView,
-    /// What is wrong with a replica on a node that is not listed.
+    /// The problem of an unhealthy replica on a node that is not in the member list, if there is such a replica.
     unlisted_trouble: Option<String>,
-    /// The group of the store, and an index that its leader has lately applied.
+    /// The Raft group of the store, and an index that the group's leader has recently applied.
     store: (GroupId, Option<Index>),
 }
 
 impl Members {
-    /// Reads the members, and follows them on threads of their own. It blocks until it has the whole list.
+    /// Reads the member list, and starts the threads that keep the list and the health of the replicas up to date.
+    /// Blocks until the first list is complete.
     pub(super) fn follow(
         own: NodeId,
         endpoints: Vec<String>,
@@ -88,7 +92,7 @@ impl Members {
         Ok(members)
     }
 
-    /// Runs `step` for as long as the door lives.
+    /// Starts a thread that runs `step` repeatedly, with `pause` in between, until `self` is dropped.
     fn repeat(
         self: &Arc<Self>,
         name: &str,
@@ -108,17 +112,18 @@ impl Members {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The leader of the store has answered at this index.
+    /// Records that the store's leader has answered a query at this log index.
     pub(super) fn note_index(&self, group: GroupId, index: Index) {
         self.state().store = (group, Some(index));
     }
 
-    /// Why the cluster cannot count on this node for the store, if it cannot.
+    /// Returns why this node's replica of the store is unhealthy, or `None` if it is healthy.
     pub(super) fn trouble(&self) -> Option<String> {
         self.state().replica.trouble.clone()
     }
 
-    /// The same, or why it cannot count on a replica that no member stands for. A check of all members would miss it.
+    /// Returns why this node's replica, or else a replica on a node outside the member list, is unhealthy. A client
+    /// that checks all listed members would otherwise miss the unlisted replica.
     pub(super) fn any_trouble(&self) -> Option<String> {
         self.trouble()
             .or_else(|| self.state().unlisted_trouble.clone())
@@ -132,7 +137,7 @@ impl Members {
         !self.state().votes(self.own)
     }
 
-    /// The id of the member that leads the store.
+    /// Returns the member id of the node that leads the store, if that node is known.
     pub(super) fn leader(&self) -> Option<u64> {
         let state = self.state();
         let hint = || Some(state.list.map().group(state.store.0)?.leader?.node);
@@ -152,7 +157,8 @@ impl Members {
         state.list.doors(self.own).map(member).collect()
     }
 
-    /// Lets the node of this member lead the store. It blocks.
+    /// Transfers the leadership of the store to the node with this member id. Blocks until the transfer ends or times
+    /// out.
     pub(super) fn move_leader(&self, id: u64, timeout: Duration) -> Result<()> {
         let refused = Failure::new(
             Code::FailedPrecondition,
@@ -180,7 +186,8 @@ impl Members {
 }
 
 impl MembersState {
-    /// Only a replica knows which members are still catching up.
+    /// Returns whether `node` is a voter of the store's group. Prefers the status of the own replica to the cluster
+    /// map, because only a replica knows which members are still catching up.
     fn votes(&self, node: NodeId) -> bool {
         match &self.replica.status {
             Some(own) => (own.members.iter())
@@ -190,12 +197,12 @@ impl MembersState {
     }
 }
 
-/// The id of the door with this URL. All doors agree on it.
+/// Returns the member id of the door with this URL. All doors compute the same id.
 pub(super) fn member_id(url: &str) -> u64 {
     xxh3_64(url.as_bytes()).max(1)
 }
 
-/// The id of the member that stands for a node. All doors agree on it.
+/// Returns the member id that represents a node. All doors compute the same id.
 pub(super) fn id_of(node: NodeId) -> u64 {
     member_id(&format!("node {node}"))
 }

@@ -1,4 +1,5 @@
-//! Whether the cluster can count on the replica that the node of a door has of the store.
+//! Polls a node to find out whether its replica of the `kv` keyspace is healthy and keeps up with the leader. The etcd
+//! proxy reports the result as the health of an etcd member.
 
 use super::door_list::ReplicaLocation;
 use margay_client::clock::now_ns;
@@ -7,15 +8,17 @@ use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{Formation, GroupStatus, HealthReason, ReplicaRole, StatusRequest};
 use std::time::Duration;
 
-/// A replica that needs longer for what its leader had applied is behind. A busy one nearly always lacks something.
+/// A replica is behind if it takes longer than this to reach an index that its leader has applied. Lag is measured in
+/// time, because a busy replica nearly always lacks some entries.
 const LAG_NS_MAX: u64 = 3_000_000_000;
 const STATUS_TIMEOUT: Duration = Duration::from_nanos(LAG_NS_MAX);
 
-/// With these codes, a replica has forgotten, has another history, is damaged, is rebuilt, or has left.
+/// The message codes that make a replica unhealthy. In order: it forgot what it acknowledged, its log has diverged, it
+/// is damaged, it is being rebuilt, and it has left its group.
 const UNHEALTHY_CODES: [u16; 5] = [204, 205, 210, 217, 235];
 const NODE_STOPPING: u16 = 218;
 
-/// The result of a look.
+/// The result of one poll of a replica.
 #[derive(Clone)]
 pub(in crate::etcd) struct ReplicaView {
     pub(in crate::etcd) status: Option<GroupStatus>,
@@ -43,7 +46,8 @@ pub(super) struct ReplicaMonitor {
 }
 
 impl ReplicaMonitor {
-    /// `leaders_index` was applied by the leader of the group a moment ago.
+    /// Asks the node for the status of its replica, and evaluates it. `leaders_index` is an index that the group's
+    /// leader has recently applied.
     pub(super) fn poll(
         &mut self,
         location: Option<ReplicaLocation>,
@@ -69,7 +73,8 @@ impl ReplicaMonitor {
         }
     }
 
-    /// The replica if it is fit, and `None` if the node needs none.
+    /// Returns the status of the replica, or `None` if the node is not supposed to have one. Fails with the reason if
+    /// the node or the replica is unhealthy.
     fn ask(
         &mut self,
         location: Option<ReplicaLocation>,
@@ -107,10 +112,10 @@ impl ReplicaMonitor {
     }
 }
 
-/// Whether a replica keeps up with its leader.
+/// Tracks whether a replica keeps up with its leader.
 #[derive(Default)]
 struct Progress {
-    /// An index of the leader that the replica has not reached yet, and since when it should.
+    /// An index of the leader that the replica has not reached yet, and the time at which it became the target.
     target: Option<(Index, u64)>,
     is_current: bool,
 }

@@ -1,4 +1,5 @@
-//! The messages of etcd's service for users and roles, and the records that its snapshots have of them and of leases.
+//! The messages of etcd's `Auth` service. The `Stored*` messages are the records of users, roles and leases in etcd's
+//! snapshot files.
 
 use super::json::{Json, is_name_of};
 use super::messages::{ResponseHeader, messages};

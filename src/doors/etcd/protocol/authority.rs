@@ -1,8 +1,9 @@
-//! Overwrites the `:authority` of requests before the HTTP/2 library sees it.
+//! Overwrites the `:authority` header of incoming requests before the HTTP/2 library parses it.
 //!
-//! etcd's Go clients up to 3.5.0 put a URL or a list there. etcd takes that, but the library resets the stream. The
-//! door has no use for the value, so each of its bytes becomes an `X`, and no length changes. Its entry in the table of
-//! headers can only get smaller, so the server keeps all entries that the client refers to.
+//! etcd's Go clients up to 3.5.0 put a URL or a list of endpoints into that header. etcd accepts this, but the library
+//! resets the stream. The proxy does not use the value, so each of its bytes is replaced by the encoding of `X`, and
+//! all lengths on the wire stay the same. The decoded value can only get shorter, and so can its entry in HPACK's
+//! dynamic table. The server therefore never evicts an entry that the client still refers to.
 
 use super::pacing::{Pacing, Throttle};
 use crate::etcd::limits::READ_BYTES_MAX;
@@ -20,29 +21,32 @@ const END_STREAM: u8 = 0x01;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 
-/// The number of `:authority` in the static table of HPACK.
+/// The index of `:authority` in HPACK's static table.
 const AUTHORITY: usize = 1;
 
-/// The Huffman code of `X` has exactly eight bits.
+/// The Huffman code of `X`, which has exactly eight bits.
 const HUFFMAN_X: u8 = 0xfc;
 
-/// A value up to this length is no URL, and may have more bytes than characters, as `[::1]` has.
+/// A value up to this length is left unchanged. It cannot be a URL, and its Huffman encoding may have more bytes than
+/// the value has characters, as for `[::1]`. Overwriting would then make the decoded value longer.
 const KEPT_BYTES_MAX: usize = 8;
 
-/// The bytes of all connections.
+/// The counters of the bytes received and sent on all connections.
 #[derive(Clone, Default)]
 pub(in crate::etcd) struct Traffic {
     pub(in crate::etcd) received: Counter,
     pub(in crate::etcd) sent: Counter,
 }
 
-/// A connection whose requests have a valid authority. It counts frames and bytes, since it sees them anyway.
+/// A socket wrapper that overwrites the authority of each request. Because it sees all traffic anyway, it also counts
+/// frames and bytes, and paces the reads.
 pub(in crate::etcd) struct AuthorityRewriter<S> {
     socket: S,
     frames: FrameScanner,
     pacing: Pacing,
     traffic: Traffic,
-    /// The first bytes, until they tell the protocol. The library takes a preface that comes in pieces for HTTP/1.
+    /// The first bytes of the connection, buffered until they show which protocol it uses. The library would mistake an
+    /// HTTP/2 preface that arrives in pieces for HTTP/1.
     start: Vec<u8>,
 }
 
@@ -123,16 +127,17 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityRewriter<S> {
     }
 }
 
-/// Finds the header blocks in what a client sends.
+/// Parses the HTTP/2 frames from a client just far enough to find their header blocks.
 #[derive(Default)]
 struct FrameScanner {
     preface_bytes: usize,
     is_other_protocol: bool,
-    /// Frames of data that have not ended their stream.
+    /// The number of data frames that did not end their stream. `Pacing` resets it.
     open_count: usize,
     head: [u8; 9],
     head_bytes: usize,
-    /// What is left of the frame: the length of its padding, then bytes before, in and after its header block.
+    /// Whether the next byte is the length of the frame's padding. `before`, `block` and `after` count the frame's
+    /// remaining bytes before, in and after its header block.
     is_padded: bool,
     before: usize,
     block: usize,
@@ -187,10 +192,10 @@ impl FrameScanner {
     }
 }
 
-/// What a number of HPACK stands for.
+/// The meaning of an integer in an HPACK header block.
 #[derive(Clone, Copy)]
 enum Meaning {
-    /// An index or the size of the table: nothing follows.
+    /// The index of a complete header field, or a new table size. No string follows.
     Standalone,
     NameIndex,
     Length(Text, u8),
@@ -203,15 +208,15 @@ enum Text {
     Authority,
 }
 
-/// Where in a field the next byte is.
+/// The state of the HPACK parser: the part of a header field to which the next byte belongs.
 #[derive(Clone, Copy, Default)]
 enum Field {
     #[default]
     Start,
-    /// The number so far, and the weight of its next seven bits.
+    /// Inside a multi-byte integer. Holds the value so far, and the weight of the next seven bits.
     InNumber(Meaning, usize, usize),
     Before(Text),
-    /// The byte that overwrites an authority, and the bytes that are left.
+    /// Inside a string. Holds the byte with which an authority is overwritten, and the number of bytes left.
     InText(Text, u8, usize),
 }
 

@@ -1,11 +1,12 @@
-//! What a client has sent on a stream, and the door has not served yet.
+//! Buffers the requests that a client has sent on a gRPC stream and that the proxy has not processed yet.
 //!
-//! The HTTP/2 library ends a connection that has about 2,000 small frames unread, long before its window is full. So a
-//! task takes each frame at once, and keeps only the bytes. That opens the window again, so a long backlog of watches
-//! slows the client through `pacing` instead.
+//! The HTTP/2 library closes a connection that has about 2,000 small unread frames, long before its flow control window
+//! is full. So a task takes each frame immediately, and keeps only its bytes. That reopens the window, and disables
+//! HTTP/2's backpressure. A long backlog of watch requests therefore slows the client down through `pacing` instead.
 //!
-//! Renewals are never slowed: a pause also delays the client's windows for the answers, and a client without answers
-//! sends all its renewals again. Their stream ends when it is too far ahead, and the next one begins without a backlog.
+//! Lease renewals are never slowed down. A pause in reading also delays the client's window updates, and thus the
+//! responses, and a client that gets no responses sends all its renewals again. Instead, a keep-alive stream is ended
+//! when its backlog is too long, and the client's next stream starts without a backlog.
 
 use super::pacing::Throttle;
 use crate::etcd::failure::{Failure, GONE, Result, TOO_FAR_AHEAD};
@@ -24,13 +25,14 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
-/// Well below the largest message of any stream, because a piece is appended to an incomplete one.
+/// The size up to which frames are merged into one piece. It is well below the message size limit of any stream,
+/// because the reader appends a whole piece to an incomplete message in its buffer.
 const PIECE_BYTES: usize = SMALL_BYTES_MAX / 2;
 
-/// A client that has sent nothing for this long knows that its stream has ended.
+/// If a client has sent nothing for this long after its stream has ended, it is assumed to have noticed the end.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// The end at which the bytes are taken.
+/// The consumer's handle to a backlog. Dropping it stops the task from buffering more frames.
 pub(super) struct Backlog {
     shared: Arc<Shared>,
     _wanted: oneshot::Sender<()>,
@@ -43,15 +45,16 @@ struct Shared {
 
 struct Queue {
     pieces: VecDeque<Vec<u8>>,
-    /// Has the size of all pieces.
+    /// Covers the total size of `pieces`.
     reservation: Reservation,
-    /// When the first piece became the first.
+    /// The time at which the first piece reached the front of the queue.
     moved_ns: u64,
     end: Option<Result<()>>,
 }
 
 impl Backlog {
-    /// Must be called on the thread of the connection, whose turns the task shares.
+    /// Spawns the task that moves the frames of `body` into a new backlog. Must be called on the connection's thread,
+    /// so that the task runs whenever the connection yields.
     pub(super) fn start(mut body: Incoming, pool: MemoryPool, throttle: Option<Throttle>) -> Self {
         let shared = Arc::new(Shared {
             queue: Mutex::new(Queue::new(pool.reserve())),
@@ -68,7 +71,7 @@ impl Backlog {
             };
             filled.queue().fail(failure);
             filled.changed.notify_one();
-            // Frames that are on their way to a dropped body would count as unread for ever.
+            // Keep reading for a while. Frames that arrive for a dropped body would count as unread forever.
             let discard =
                 async { while let Ok(Some(Ok(_))) = timeout(LINGER, body.frame()).await {} };
             let _ = timeout(STALL_TIMEOUT, discard).await;
@@ -79,7 +82,7 @@ impl Backlog {
         }
     }
 
-    /// The next bytes, or `None` when the client sends no more. Dropping the future loses none.
+    /// Returns the next bytes, or `None` when the client has finished sending. Cancelling the future loses no bytes.
     pub(super) async fn next(&self) -> Result<Option<Bytes>> {
         loop {
             if let Some(next) = self.shared.queue().pop() {
@@ -109,7 +112,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Waits until another stream lacks the room that this one holds without moving.
+    /// Completes when another stream lacks memory while this backlog holds memory and is not being consumed.
     async fn await_eviction(&self, pool: &MemoryPool) {
         loop {
             pool.await_contention().await;
@@ -130,7 +133,8 @@ impl Queue {
         }
     }
 
-    /// Returns the size of the backlog.
+    /// Appends `data`, and returns the new size of the backlog. Fails if the backlog gets too long, or if its pool is
+    /// exhausted.
     fn push(&mut self, data: &[u8]) -> Result<usize> {
         if self.reservation.bytes() + data.len() > BACKLOG_BYTES_MAX
             || self.reservation.grow(data.len()).is_err()
@@ -166,7 +170,8 @@ impl Queue {
             && Duration::from_nanos(now_ns() - self.moved_ns) > CONTENDED_STALL_TIMEOUT
     }
 
-    /// The room is free at once, because a client that reads nothing never lets the call end.
+    /// Ends the backlog with a failure. Frees the memory immediately, because the call may never end if the client
+    /// reads nothing.
     fn fail(&mut self, failure: Failure) {
         self.pieces = VecDeque::new();
         self.reservation.force(0);

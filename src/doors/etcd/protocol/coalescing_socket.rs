@@ -1,7 +1,7 @@
-//! All that a connection has to say in one turn of its task leaves in one write.
+//! Combines the data that a connection produces in one poll of its task into as few socket writes as possible.
 //!
-//! The HTTP/2 library flushes after each answer above a kilobyte. So its flushes are put off until it has nothing more
-//! to do.
+//! The HTTP/2 library flushes after each response that is larger than a kilobyte, which costs a system call each time.
+//! This wrapper ignores those flushes, and flushes when the library has nothing more to do.
 
 use crate::etcd::limits::{LARGE_WRITE_BUFFER_BYTES, LARGE_WRITE_BUFFERS_MAX, WRITE_BUFFER_BYTES};
 use std::future::poll_fn;
@@ -12,16 +12,16 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// A socket whose flushes wait. Only one task uses it, so its lock is always free.
+/// A socket that buffers writes and defers flushes. Only one task uses it, so its lock is never contended.
 pub(in crate::etcd) struct CoalescingSocket<S>(Arc<Mutex<WriteBuffer<S>>>);
 
-/// The connections of this process that may gather more than usual.
+/// Limits how many connections of this process have a large write buffer at the same time.
 static LARGE_BUFFERS: Semaphore = Semaphore::const_new(LARGE_WRITE_BUFFERS_MAX);
 
 struct WriteBuffer<S> {
     socket: S,
     bytes: Vec<u8>,
-    /// How many of them the socket has taken.
+    /// The number of bytes at the start of `bytes` that were already written to the socket.
     written: usize,
     large_permit: Option<SemaphorePermit<'static>>,
 }
@@ -68,7 +68,8 @@ impl<S: AsyncWrite + Unpin> WriteBuffer<S> {
     }
 }
 
-/// Runs a conversation on a socket, and flushes whenever that waits or ends. `None` if the socket fails first.
+/// Runs `serve` on a buffered socket, and flushes the buffer after each poll of that future. Returns `None` if a flush
+/// fails before `serve` has finished.
 pub(in crate::etcd) async fn coalesce_writes<S: AsyncWrite + Unpin, F: Future>(
     socket: S,
     serve: impl FnOnce(CoalescingSocket<S>) -> F,
@@ -84,7 +85,7 @@ pub(in crate::etcd) async fn coalesce_writes<S: AsyncWrite + Unpin, F: Future>(
         let ended = serving.as_mut().poll(context).map(Some);
         match own.socket().poll_flush(context) {
             Poll::Ready(Err(_)) if ended.is_pending() => Poll::Ready(None),
-            // A client that reads nothing must not keep a connection whose conversation is over.
+            // Do not wait for the flush. A client that reads nothing must not keep a finished connection open.
             Poll::Ready(_) | Poll::Pending => ended,
         }
     })
@@ -120,7 +121,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingSocket<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// Waits until all is written. A conversation that ends well ends with this.
+    /// Writes all buffered bytes, and then shuts the socket down. A connection that ends normally ends with this call.
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.socket().poll_drain(context))?;
         Pin::new(&mut self.socket().socket).poll_shutdown(context)

@@ -1,27 +1,29 @@
-//! Messages as etcd's gateway has them: bytes in base64, numbers as strings, enums by name, and no defaults.
+//! Converts messages to and from the JSON of etcd's gRPC gateway. Bytes are in base64, 64-bit numbers are strings,
+//! enums are given by name, and fields with default values are omitted.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
 use serde_json::Value;
 
-/// A field or a message. Reading fails with what was expected.
+/// A field or message that has a JSON form. If reading fails, the error says what was expected.
 pub(in crate::etcd) trait Json: Default + PartialEq {
     fn write(&self) -> Value;
     fn read(value: &Value) -> Result<Self, String>;
 
-    /// Like `write`, for an enum with these names.
+    /// Writes the value like `write`. An enum is written as its entry in the given list of names.
     fn write_named(&self, _: &[&str]) -> Value {
         self.write()
     }
 
-    /// Like `read`, for an enum with these names.
+    /// Reads a value like `read`. An enum may also be given as an entry in the given list of names.
     fn read_named(value: &Value, _: &[&str]) -> Result<Self, String> {
         Self::read(value)
     }
 }
 
-/// Whether a name in a request means this field, as `range_end` and `rangeEnd` both do.
+/// Returns whether a name in a request refers to `field`. Case and underscores are ignored, so `rangeEnd` matches
+/// `range_end`.
 pub(super) fn is_name_of(given: &str, field: &str) -> bool {
     fn normalized(name: &str) -> impl Iterator<Item = u8> {
         name.bytes()
@@ -35,7 +37,8 @@ fn number<T: std::str::FromStr>(value: &Value) -> Result<T, String> {
     let text = value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned);
-    // Some encoders write every number as a float, with 14 digits. A longer one may have been rounded.
+    // Some encoders write every number as a float with 14 digits. Reject a larger float, because it may have been
+    // rounded.
     let float = || text.parse::<f64>().ok().filter(|it| it.abs() < 1e14);
     let whole = text
         .parse()
@@ -112,7 +115,7 @@ impl Json for Bytes {
     }
 
     fn read(value: &Value) -> Result<Self, String> {
-        // The alphabet for URLs is taken, too, and the line ends that the program `base64` writes.
+        // Also accept the URL-safe alphabet, and the line breaks that the program `base64` writes.
         let standard = |byte: u8| match byte {
             b'-' => Some(b'+'),
             b'_' => Some(b'/'),

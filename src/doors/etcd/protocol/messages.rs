@@ -1,6 +1,7 @@
-//! The messages of etcd's API, with the fields that a door reads or writes.
+//! The messages of etcd's API, with only the fields that the proxy reads or writes.
 //!
-//! A `oneof` stands here as its fields, and messages of one layout share a type: the wire is the same.
+//! A protobuf `oneof` is declared as separate fields, and messages with the same layout share a type. Neither changes
+//! the bytes on the wire.
 
 use super::json::{Json, is_name_of};
 use bytes::{Buf, BufMut, Bytes};
@@ -8,8 +9,8 @@ use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message};
 use serde_json::{Map, Value};
 
-/// Declares messages. A field has its tag, its name, its name in JSON if that differs, its type, its encoding, and for
-/// an enum the names of its values.
+/// Declares protobuf messages and their JSON conversion. Each field lists its tag, its name, its JSON name if that
+/// differs, its type and its protobuf encoding. An enum field also lists the names of its values.
 macro_rules! messages {
     ($($message:ident {
         $($tag:tt $field:ident $(as $json:literal)?: $type:ty = ($($encoding:tt)*) $([$($name:ident),*])?;)*
@@ -293,7 +294,7 @@ messages! {
     }
 }
 
-/// The bytes of an [`Event`]. It is encoded once, and each response that carries it copies them.
+/// An encoded [`Event`]. An event is encoded once, and each response that carries it only copies the bytes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::etcd) struct EncodedEvent(Bytes);
 
@@ -302,7 +303,7 @@ impl EncodedEvent {
         Self(event.encode_to_vec().into())
     }
 
-    /// Only its first fields, which take so many bytes.
+    /// Truncates the event to its first `bytes` bytes, which must end at a field boundary.
     pub(in crate::etcd) fn cut(mut self, bytes: usize) -> Self {
         self.0.truncate(bytes);
         self

@@ -1,4 +1,4 @@
-//! etcd's messages, and how they travel: as frames of gRPC, or as JSON.
+//! Defines etcd's messages, and reads and writes them on HTTP connections, as gRPC or as JSON.
 
 pub(super) mod accounts;
 mod authority;

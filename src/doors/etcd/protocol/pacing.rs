@@ -1,8 +1,11 @@
-//! When a connection may read on.
+//! Decides when an HTTP/2 connection may continue to read from its socket.
 //!
-//! The HTTP/2 library would read all that has come, before any call can take its frames. So the connection yields after
-//! some frames. And it pauses for a stream with a long `backlog`. It never waits until that is served, because the
-//! stream may need a window that the client has sent behind the burst.
+//! The HTTP/2 library would read all available data before any call could consume its frames. So the connection yields
+//! to other tasks after a number of frames.
+//!
+//! The connection also pauses for a limited time while one of its streams has a long backlog of unprocessed requests.
+//! It never waits until that backlog is processed. That could deadlock, because the stream may need a window update
+//! that the client has sent after the requests.
 
 use crate::etcd::limits::{BACKLOG_BYTE_TIME, FRAMES_PER_TURN};
 use std::pin::Pin;
@@ -12,21 +15,22 @@ use std::task::{Context, Poll, ready};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-/// Fewer bytes are not worth a timer, which takes at least a millisecond.
+/// The minimum number of charged bytes that cause a pause. Fewer are not worth a timer, which takes at least a
+/// millisecond.
 const PAUSE_BYTES_MIN: usize = 1 << 10;
 
-/// Lets the streams of a connection slow it down.
+/// A handle with which the streams of a connection slow down its reads.
 #[derive(Clone, Default)]
 pub(in crate::etcd) struct Throttle(Arc<AtomicUsize>);
 
 impl Throttle {
-    /// So many bytes have joined a long backlog.
+    /// Records that `bytes` were added to a long backlog. The connection pauses in proportion to the charged bytes.
     pub(super) fn charge(&self, bytes: usize) {
         self.0.fetch_add(bytes, Relaxed);
     }
 }
 
-/// The pauses of one connection.
+/// The pacing state of one connection.
 pub(super) struct Pacing {
     throttle: Throttle,
     pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
@@ -40,7 +44,8 @@ impl Pacing {
         }
     }
 
-    /// `frames` counts those that were read since the last pause, and did not end their stream.
+    /// Returns `Ready` when the connection may read again. `frames` counts the data frames that were read since the
+    /// last yield and did not end their stream.
     pub(super) fn poll_ready(&mut self, frames: &mut usize, context: &mut Context<'_>) -> Poll<()> {
         if self.pause.is_none() && self.throttle.0.load(Relaxed) >= PAUSE_BYTES_MIN {
             let bytes = u32::try_from(self.throttle.0.swap(0, Relaxed)).unwrap_or(u32::MAX);
@@ -48,7 +53,8 @@ impl Pacing {
         } else if self.pause.is_none() && *frames >= FRAMES_PER_TURN {
             *frames = 0;
             let spawned = tokio::spawn(yield_now());
-            // The library may poll again within the same turn, which would end a plain yield.
+            // Wait for a separate task. A plain yield would end too early if the library polled again before it returns
+            // to the scheduler.
             self.pause = Some(Box::pin(async { drop(spawned.await) }));
         }
         if let Some(pause) = &mut self.pause {

@@ -1,4 +1,5 @@
-//! Reads the messages of a call.
+//! Reads and decodes the request messages of an etcd call, in gRPC or JSON. Enforces the size limits, and reserves
+//! memory for the buffered bytes.
 
 use super::backlog::Backlog;
 use super::dialect::{Dialect, Message, PREFIX_BYTES, malformed};
@@ -15,7 +16,7 @@ use hyper::body::Incoming;
 use serde_json::Value;
 use std::any::Any;
 
-/// Where the bytes of a request come from.
+/// The source of a request's bytes: the HTTP body itself, or a backlog into which another task reads ahead.
 enum Source {
     Direct(Incoming),
     Queued(Backlog),
@@ -33,14 +34,14 @@ impl Source {
     }
 }
 
-/// The body of a request.
+/// Splits the body of a request into messages.
 pub(in crate::etcd) struct RequestReader {
     body: Option<Source>,
     dialect: Dialect,
     limits: RequestLimits,
     buffer: BytesMut,
     scanner: JsonScanner,
-    /// The most bytes that may wait in the buffer of a stream.
+    /// The maximum size of an incomplete message in the buffer of a streaming call.
     buffer_bytes_max: usize,
     reservation: Reservation,
 }
@@ -63,7 +64,8 @@ impl RequestReader {
         }
     }
 
-    /// The next message, or `None` when the client sends no more. Dropping the future loses none.
+    /// Returns the next message, or `None` when the client has finished sending. Cancelling the future loses no
+    /// message.
     pub(in crate::etcd) async fn next<M: Message>(&mut self) -> Result<Option<M>> {
         self.reservation.resize(self.buffer.len())?;
         loop {
@@ -81,12 +83,14 @@ impl RequestReader {
         }
     }
 
-    /// Refuses a larger message of this stream. Its messages are decoded where they arrive.
+    /// Lowers the size limit for the messages of this stream. A stream's messages are decoded on the thread that reads
+    /// them, and not on the worker thread.
     pub(in crate::etcd) const fn limit(&mut self, bytes_max: usize) {
         self.buffer_bytes_max = bytes_max;
     }
 
-    /// From now on, takes the frames of this stream even while nobody asks for a message. `memory_pool` pays for them.
+    /// Starts to buffer the frames of this stream even while no message is requested. Their memory is reserved in
+    /// `pool`.
     pub(in crate::etcd) fn read_ahead(&mut self, pool: &MemoryPool, throttle: Option<Throttle>) {
         if let Some(Source::Direct(body)) = self.body.take_if(|it| matches!(it, Source::Direct(_)))
         {
@@ -103,7 +107,8 @@ impl RequestReader {
             None => self.body = None,
             Some(data) => {
                 match self.reservation.grow(data.len()) {
-                    // Only after this failure does a client resume the other watchers of its stream.
+                    // Report `Unavailable`, because only after that code does a client resume the other watchers of its
+                    // stream.
                     Err(ReserveError::Exhausted) if is_stream => return Err(TOO_FAR_AHEAD),
                     grown => grown?,
                 }
@@ -113,7 +118,7 @@ impl RequestReader {
         Ok(())
     }
 
-    /// Drops what is left of a body in JSON. A client that is still sending would miss its refusal.
+    /// Discards the rest of a JSON body. A client that is still sending would otherwise miss the error response.
     async fn drain(&mut self) {
         let mut read_bytes = std::mem::take(&mut self.buffer).len();
         self.reservation.force(0);
@@ -126,8 +131,8 @@ impl RequestReader {
         }
     }
 
-    /// The message of a call that has one. JSON may leave it out. It is decoded when the whole body is there, so a
-    /// caller that keeps back the last byte holds no more than it has sent.
+    /// Reads the single message of a call. An empty body yields the default message. Decoding starts only when the
+    /// whole body has arrived, so a client that withholds the last byte ties up no more memory than it has sent.
     pub(in crate::etcd) async fn read_unary<M: Message>(
         &mut self,
         worker: &BodyWorker,
@@ -166,7 +171,8 @@ impl RequestReader {
         Ok(message)
     }
 
-    /// Up to `count` messages: the next one, and those that have come with it.
+    /// Waits for the next message, and returns it with the messages that are already buffered, up to `count` in total.
+    /// Returns an empty list when the client has finished sending.
     pub(in crate::etcd) async fn batch<M: Message>(&mut self, count: usize) -> Result<Vec<M>> {
         let mut messages = Vec::from_iter(self.next().await?);
         while messages.len() < count
@@ -185,7 +191,8 @@ impl RequestReader {
             &mut self.scanner,
             &mut self.buffer,
         )?;
-        // Otherwise the rest keeps the memory of the message for as long as the stream lives.
+        // Copy the remaining bytes. Otherwise they would keep the large message's allocation alive for as long as the
+        // stream is open.
         if had_bytes - self.buffer.len() > SMALL_BYTES_MAX {
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
@@ -193,7 +200,8 @@ impl RequestReader {
     }
 }
 
-/// The first message in the buffer if it is whole, with the number of its parts.
+/// Removes and decodes the first message in the buffer, if it is complete. Also returns the number of its items: the
+/// values in JSON, or the comparisons and operations of a gRPC transaction.
 fn take_message<M: Message>(
     dialect: Dialect,
     limits: RequestLimits,
@@ -225,7 +233,7 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
     Ok(())
 }
 
-/// The size of the first message, once its prefix is there.
+/// Returns the size of the first gRPC message in the buffer, or `None` if its prefix is incomplete.
 fn frame_bytes(buffer: &[u8], limits: RequestLimits) -> Result<Option<usize>> {
     let Some(&[flag, a, b, c, d]) = buffer.first_chunk::<PREFIX_BYTES>() else {
         return Ok(None);
@@ -248,7 +256,8 @@ fn take_frame(buffer: &mut BytesMut, limits: RequestLimits) -> Result<Option<Byt
     }))
 }
 
-/// The rest is copied, so that a stream does not keep the memory of its largest message.
+/// Splits the first `bytes` bytes off the buffer. A shorter remainder is copied, so that a stream does not keep the
+/// allocation of its largest message.
 fn take(buffer: &mut BytesMut, bytes: usize) -> Bytes {
     let taken = buffer.split_to(bytes).freeze();
     if buffer.len() < bytes {
@@ -264,7 +273,7 @@ fn parse<M: Message>(text: &[u8], limits: RequestLimits) -> Result<M> {
     Ok(message)
 }
 
-/// Looks for the end of an object of JSON, and looks at no byte twice however slowly it comes.
+/// Finds the end of a JSON object incrementally. Each byte is examined only once, however slowly the object arrives.
 #[derive(Default)]
 struct JsonScanner {
     seen: usize,
@@ -275,7 +284,8 @@ struct JsonScanner {
 }
 
 impl JsonScanner {
-    /// Returns the object with about the number of its values.
+    /// Removes the first object from the buffer, if it is complete. Returns the object and the approximate number of
+    /// its values.
     fn take_object(
         &mut self,
         buffer: &mut BytesMut,

@@ -1,7 +1,8 @@
-//! Writes the messages of a call, and how it ends.
+//! Writes the response messages and the final status of an etcd call, in gRPC or JSON.
 //!
-//! A large message is handed to the connection in small copies. So its memory can be taken back from a client that
-//! stops reading. That of a JSON stream must go whole, and is taken back by closing the connection.
+//! A client that stops reading must not hold on to the memory of a large message. Such a message is therefore copied to
+//! the connection in small pieces, so that the rest can be dropped at any time. In a JSON stream, a message must be
+//! handed over in one piece. Its memory is reclaimed by closing the connection.
 
 use super::dialect::{Dialect, Message, PREFIX_BYTES};
 use super::messages::RangeResponse;
@@ -30,28 +31,31 @@ const GRPC: &str = "application/grpc";
 const JSON: &str = "application/json";
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// Larger messages are encoded by another thread, so that they hold up nobody.
+/// A message that is larger than this is encoded on another thread, so that it does not delay other calls.
 const INLINE_ENCODE_BYTES_MAX: usize = 1 << 20;
 
-/// A stream that is not read holds a few such frames, and no room pays for them.
+/// The maximum size of a frame that combines small messages. It is small because an unread stream holds a few such
+/// frames, which no memory reservation covers.
 const QUEUED_BYTES_MAX: usize = 8 << 10;
 
-/// A message that goes whole has the time of one piece for each of these.
+/// A message that is handed over in one piece gets one stall timeout for each multiple of this size.
 const WHOLE_PIECE_BYTES: usize = 4 << 20;
 
 /// The body of a response.
 #[derive(Default)]
 pub(in crate::etcd) struct Body {
     data: Option<Bytes>,
-    /// Those of a call that went well.
+    /// Whether the gRPC trailers of a successful call follow `data`.
     has_trailers: bool,
-    /// `None` ends it. If the sender goes without that, the client must not take what it has for whole.
+    /// The frames of a body that is sent incrementally. The item `None` ends the body. If the sender is dropped without
+    /// it, the body fails, so that the client does not mistake it for complete.
     rest: Option<Receiver<Option<Frame<Bytes>>>>,
     call_guard: Option<CallGuard>,
 }
 
 impl Body {
-    /// Ties it to its connection, which is busy until its end.
+    /// Ties the body to its connection. The connection counts as busy until the body is dropped, and `data` counts as
+    /// unread until it is sent.
     pub(in crate::etcd) fn attach(&mut self, call_guard: CallGuard, unread: &UnreadCounter) {
         self.data = self.data.take().map(|it| unread.count(it));
         self.call_guard = Some(call_guard);
@@ -101,7 +105,7 @@ fn response(status: StatusCode, content_type: &'static str, body: Body) -> Respo
     response
 }
 
-/// A response that is no part of a call.
+/// Builds a response whose body is `text`.
 pub(in crate::etcd) fn plain(
     status: StatusCode,
     content_type: &'static str,
@@ -114,24 +118,24 @@ pub(in crate::etcd) fn plain(
     response(status, content_type, body)
 }
 
-/// The response of a call that has failed before its first message.
+/// Builds the response of a call that failed before its first message.
 pub(in crate::etcd) fn refusal(dialect: Dialect, failure: &Failure) -> Response<Body> {
     if dialect == Dialect::Json {
         let mut body = error(failure);
-        // Clients that were written for etcd 3.4 read only this field.
+        // Clients that were written for etcd 3.4 read only the field `error`.
         body["error"] = body["message"].clone();
         return plain(failure.code.http_status(), JSON, body.to_string());
     }
     let mut response = response(StatusCode::OK, GRPC, Body::default());
     response.headers_mut().extend(trailers(Some(failure)));
-    // A client whose compressed message was refused looks here.
+    // A client whose compressed message was refused learns the supported encodings from this header.
     response
         .headers_mut()
         .insert("grpc-accept-encoding", HeaderValue::from_static("identity"));
     response
 }
 
-/// The response of a call with one message. `reserve` has paid for it.
+/// Builds the response of a unary call. `reservation` covers the memory of `message`.
 pub(in crate::etcd) fn answer<M: Message>(
     dialect: Dialect,
     message: M,
@@ -157,7 +161,8 @@ pub(in crate::etcd) fn answer<M: Message>(
     }
 }
 
-/// The response of a call with any number of messages, which `room` pays for. `hang_up` closes its connection.
+/// Builds the response of a streaming call, and the writer for its messages. `pool` is the pool in which the caller
+/// reserves their memory. Notifying `hang_up` closes the call's connection.
 pub(in crate::etcd) fn stream(
     dialect: Dialect,
     pool: &MemoryPool,
@@ -188,19 +193,19 @@ fn open(
     (writer, response(StatusCode::OK, content_type, body))
 }
 
-/// Where the messages of a response go.
+/// Sends messages into the body of a response.
 pub(in crate::etcd) struct ResponseWriter {
     sender: Sender<Option<Frame<Bytes>>>,
     dialect: Dialect,
     pool: MemoryPool,
-    /// Only a stream has it.
+    /// Closes the connection when notified. It is `None` for a unary call.
     hang_up: Option<Arc<Notify>>,
     is_in_message: bool,
     /// Small messages that wait for [`Self::flush`].
     queued: Vec<u8>,
 }
 
-/// Bytes that tell when the connection has let go of them.
+/// A buffer that signals, by dropping `_held`, when the connection has released it.
 struct TrackedBytes {
     bytes: Vec<u8>,
     _held: oneshot::Sender<()>,
@@ -213,7 +218,7 @@ impl AsRef<[u8]> for TrackedBytes {
 }
 
 impl ResponseWriter {
-    /// Waits until the connection has taken the message: for ever if it is small.
+    /// Sends a message, and waits until the connection has taken it. The wait has no timeout if the message is small.
     pub(in crate::etcd) async fn send<M: Message>(&mut self, mut message: M) -> Result<()> {
         self.flush().await?;
         let (dialect, is_stream, bytes) =
@@ -234,7 +239,7 @@ impl ResponseWriter {
             false => encoded(),
         };
         match dialect {
-            // Some clients of the gateway take each chunk of a stream for a message.
+            // Some JSON clients treat each HTTP chunk of a stream as one message.
             Dialect::Json if is_stream => self.put_whole(encoded).await?,
             Dialect::Json | Dialect::Grpc => self.put_in_pieces(&encoded).await?,
         }
@@ -242,7 +247,8 @@ impl ResponseWriter {
         Ok(())
     }
 
-    /// Lets small messages of gRPC share a frame. Each frame costs a turn of the connection and a write.
+    /// Sends a message, but lets small gRPC messages wait for `flush` so that they share a frame. Each frame costs a
+    /// wakeup of the connection's task and a write.
     pub(in crate::etcd) async fn queue<M: Message>(&mut self, message: M) -> Result<()> {
         let bytes = message.encoded_len();
         if self.dialect == Dialect::Json || bytes > QUEUED_BYTES_MAX {
@@ -256,7 +262,7 @@ impl ResponseWriter {
         Ok(())
     }
 
-    /// Sends what is queued. Call it before any wait.
+    /// Sends the queued messages. Call this before waiting for anything else.
     pub(in crate::etcd) async fn flush(&mut self) -> Result<()> {
         match self.take_queued() {
             Some(frame) => self.put(frame).await,
@@ -269,7 +275,8 @@ impl ResponseWriter {
         (!self.queued.is_empty()).then(|| Frame::data(std::mem::take(&mut self.queued).into()))
     }
 
-    /// A range may have most of the store, so it is not encoded as a whole. Its fields may come in any order.
+    /// Encodes and sends a range response one key at a time. A range may contain most of the keyspace, so it is not
+    /// encoded as a whole. Protobuf allows fields in any order, so the keys can follow the other fields.
     async fn send_pair_by_pair(&mut self, mut range: RangeResponse, bytes: usize) -> Result<()> {
         const KVS_TAG: u32 = 2;
         const VALUE_TAG: u32 = 5;
@@ -332,7 +339,8 @@ impl ResponseWriter {
         .await
     }
 
-    /// Gives the client the time for so many pieces.
+    /// Waits for `sent`, but fails if the client stalls. `pieces` multiplies the short timeout that applies while other
+    /// calls lack memory. A unary call also fails after `STALL_TIMEOUT`.
     async fn with_stall_timeout(
         &self,
         pieces: u32,
@@ -356,9 +364,10 @@ impl ResponseWriter {
         async move { sender.closed().await }
     }
 
+    /// Ends the response with the call's final status. If a message was only partly sent, aborts the response instead.
     pub(in crate::etcd) async fn end(mut self, result: Result<()>) {
         if self.is_in_message {
-            // The connection may still hold the whole message.
+            // The connection may still hold the whole message, so close it to free that memory.
             if let (Dialect::Json, Some(hang_up)) = (self.dialect, self.hang_up) {
                 hang_up.notify_one();
             }
@@ -404,7 +413,7 @@ fn begin_field(tag: u32, bytes: usize, out: &mut Vec<u8>) {
     encode_varint(bytes as u64, out);
 }
 
-/// The beginning of a frame for a message of `bytes`, with room for `capacity` more.
+/// Returns a buffer with the gRPC prefix for a message of size `bytes`, and with space for `capacity` more bytes.
 fn prefix(bytes: usize, capacity: usize) -> Vec<u8> {
     let mut frame = Vec::with_capacity(PREFIX_BYTES + capacity);
     frame.push(0);

@@ -1,5 +1,7 @@
-//! Decodes a transaction of gRPC. Two bytes are a comparison of over a hundred, so the parts are counted while they are
-//! decoded. It also allows deeper nesting than `prost` does.
+//! Decodes a gRPC `TxnRequest` by hand, instead of with `prost`.
+//!
+//! Two bytes on the wire can decode to a comparison of over a hundred bytes, so comparisons and operations are counted
+//! and limited during decoding. This decoder also allows deeper nesting than `prost` does.
 
 use super::dialect::malformed;
 use super::messages::{Compare, RequestOp, TxnRequest};
@@ -9,7 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
-/// Adds the comparisons and operations to `items`.
+/// Decodes a transaction at nesting level `depth`, and adds the number of its comparisons and operations to `items`.
 pub(super) fn decode(
     mut bytes: Bytes,
     limits: RequestLimits,
@@ -30,7 +32,7 @@ pub(super) fn decode(
             .len()
             .max(txn.success.len())
             .max(txn.failure.len());
-        // Of a nested one, etcd finds other faults first.
+        // Check the branch length only at the top level. For a nested transaction, etcd reports other errors first.
         if (depth == 0 && longest > limits.operations) || *items > limits.items() {
             return Err(TOO_MANY_OPERATIONS);
         }
@@ -58,7 +60,8 @@ fn operation(
     Ok(op)
 }
 
-/// The next field that has a length. Neither message has others.
+/// Returns the tag and the contents of the next length-delimited field. Skips other fields, because `TxnRequest` and
+/// `RequestOp` define none.
 fn next_field(bytes: &mut Bytes) -> Result<Option<(u32, Bytes)>> {
     while !bytes.is_empty() {
         let (tag, kind) = decode_key(bytes).map_err(malformed)?;

@@ -1,26 +1,27 @@
-//! Small answers that clients have not read. They take nothing of a room, but one connection can have thousands.
+//! Counts the bytes of small responses that clients have not read yet. Small responses need no memory reservation, but
+//! one connection can accumulate thousands of them.
 
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// A smaller answer takes no more than its stream.
+/// Responses below this size are not counted, because they take no more memory than their HTTP/2 stream does.
 const COUNTED_BYTES_MIN: usize = 1 << 10;
-/// A connection may leave this much unread, whatever the others do.
+/// The number of bytes that a connection may always leave unread, regardless of the other connections.
 const OWN_BYTES_MAX: usize = 64 << 10;
 
-/// The unread bytes of one connection, and of all.
+/// The counters of unread bytes for one connection and for all connections together.
 #[derive(Clone, Debug, Default)]
 pub(in crate::etcd) struct UnreadCounter {
     own: Arc<AtomicUsize>,
     all: Arc<AtomicUsize>,
 }
 
-/// Bytes that count until the connection has let go of them.
+/// A buffer that counts as unread until the connection drops it.
 struct CountedBytes(Bytes, UnreadCounter);
 
 impl UnreadCounter {
-    /// The count of another connection.
+    /// Returns a counter for a new connection, which shares the total with this counter.
     pub(in crate::etcd) fn for_new_connection(&self) -> Self {
         Self {
             own: Arc::default(),
@@ -32,7 +33,8 @@ impl UnreadCounter {
         self.all.load(Relaxed)
     }
 
-    /// May this connection begin a call, if all together should leave no more than this unread?
+    /// Returns whether this connection may start another call. It may if it has little unread data itself, or if all
+    /// connections together have at most `all_bytes_max`.
     pub(in crate::etcd) fn allows_call(&self, all_bytes_max: usize) -> bool {
         self.own.load(Relaxed) <= OWN_BYTES_MAX || self.all_bytes() <= all_bytes_max
     }

@@ -1,7 +1,8 @@
-//! Sends the store as a snapshot, while writes go on.
+//! Streams the store (the `kv` keyspace) to a client as an etcd snapshot, while writes continue.
 //!
-//! The history is pinned, and read twice: first for the size of each version, and then for the values, in the order of
-//! the file. So the door holds the keys but no values, and needs no disk.
+//! The file's layout depends on the size of every entry, but the proxy has no disk and should not hold all values in
+//! memory. So it pins the store's history against compaction, and reads it twice. The first pass collects the key and
+//! the size of each version. The second pass fetches the values in the order of the file.
 
 use super::schema::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
@@ -33,30 +34,31 @@ use std::collections::BTreeMap;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// A value up to this size is kept from the first reading. A query for it would cost more.
+/// A value up to this size is kept from the first pass, because a separate query for it would cost more.
 const KEPT_VALUE_BYTES_MAX: u32 = 64;
 
-/// Values are asked for together, up to this number and this size.
+/// The maximum number of values that are fetched concurrently. `BYTES_AT_ONCE` limits their total size.
 const VALUES_AT_ONCE: usize = 256;
 const BYTES_AT_ONCE: usize = 4 << 20;
 
-/// The bytes of the file in one message, which then needs no room.
+/// The number of file bytes in one response message. Such a message is small enough to need no memory reservation.
 const BLOB_BYTES: usize = SMALL_BYTES_MAX - 1_024;
 
-/// How often users and roles are read before the snapshot fails because they keep changing.
+/// How often the users and roles are read before the snapshot fails because they keep changing.
 const ACCOUNT_ATTEMPTS: usize = 5;
 
 /// A version of a key.
 struct KeyVersion {
     position: Position,
     is_deletion: bool,
-    /// Its pair in [`Listing::heads`], without the value if that has `missing_bytes`.
+    /// The range of [`Listing::heads`] that holds the encoded `KeyValue`. The value is left out if `missing_bytes` is
+    /// not 0.
     head: std::ops::Range<usize>,
     missing_bytes: u32,
 }
 
 impl KeyVersion {
-    /// The size of the whole pair.
+    /// Returns the size of the encoded `KeyValue`, including its value.
     fn bytes(&self) -> usize {
         match self.missing_bytes {
             0 => self.head.len(),
@@ -65,7 +67,7 @@ impl KeyVersion {
     }
 }
 
-/// All versions that the snapshot has.
+/// All key versions that go into the snapshot.
 #[derive(Default)]
 struct Listing {
     versions: Vec<KeyVersion>,
@@ -78,7 +80,7 @@ pub(in crate::etcd) async fn send(
 ) -> Result<()> {
     access.require_version_3().await?;
     let (store, sessions) = (access.store, access.store.sessions());
-    // The pin ends with this session, which ends when it is dropped.
+    // The pin lasts as long as this session, which is closed when it is dropped.
     let session;
     let (source, revision, from) = if store.situation().is_some() {
         session = sessions.reads.open().await?;
@@ -112,14 +114,14 @@ struct Export<'a> {
     store: &'a Store,
     source: ReadSource<'a>,
     revision: u64,
-    /// The first change of the history.
+    /// The position of the first change in the store's remaining history.
     from: Position,
     reservation: Reservation,
 }
 
 impl Export<'_> {
     async fn send(&mut self, writer: &mut ResponseWriter) -> Result<()> {
-        // Leases and accounts have no history, so they come first.
+        // Read leases and accounts first, because the store keeps no history of them.
         let leases = lease::all(
             StoreAccess::as_owner(self.store),
             self.source,
@@ -177,11 +179,12 @@ impl Export<'_> {
         file.finish().await
     }
 
-    /// Lists the state before the history, and all changes since. Adds the leases that have ended meanwhile.
+    /// Lists the keys as they were at the start of the history, and all later changes. If a key's lease has ended since
+    /// the snapshot's revision, adds that lease to `leases` with the minimum TTL.
     async fn list(&mut self, leases: &mut BTreeMap<i64, u64>) -> Result<Listing> {
         let (owner, source) = (StoreAccess::as_owner(self.store), self.source);
         let (revision, from, mut listing) = (self.revision, self.from, Listing::default());
-        // The lease of each key that has one, as far as the history is listed.
+        // The keys whose latest listed version has a lease that is missing from `leases`, each with that lease.
         let mut unknown: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
         let mut add = |pair: &Pair<'_>, reservation: &mut Reservation| {
             match pair.lease == 0 || leases.contains_key(&pair.lease) {
@@ -215,7 +218,7 @@ impl Export<'_> {
         Ok(listing)
     }
 
-    /// The entries of some versions from this place on.
+    /// Returns the file entries for a batch of versions, starting at index `first` of the listing.
     async fn read_batch(&self, listing: &Listing, first: usize) -> Result<Vec<Entry>> {
         let (mut bytes, mut reads) = (0, Vec::new());
         for version in listing.versions[first..].iter().take(VALUES_AT_ONCE) {
@@ -243,7 +246,7 @@ impl Export<'_> {
         Ok((key, known.encode_to_vec()))
     }
 
-    /// The buckets of users and roles, as they were at one moment.
+    /// Returns the buckets for users, roles and the authentication settings, all from the same state of the accounts.
     async fn accounts(&mut self) -> Result<Buckets> {
         for _ in 0..ACCOUNT_ATTEMPTS {
             let before = self.source.ask(&Overview).await?.value()?;
@@ -321,7 +324,7 @@ impl Export<'_> {
 
 impl Listing {
     fn add(&mut self, pair: &Pair<'_>, reservation: &mut Reservation) -> Result<()> {
-        // Only Margay's own clients can put the empty key. etcd's cannot see it.
+        // Only Margay's own clients can put the empty key. etcd's clients cannot see it.
         if pair.key.is_empty() {
             return Ok(());
         }
@@ -352,21 +355,22 @@ impl Listing {
     }
 }
 
-/// Adds the compacted revision, and the buckets that etcd's tools expect. They write the members themselves.
+/// Adds the compacted revision, and the empty buckets that etcd's tools expect. The tools write the members themselves.
 fn add_meta(buckets: &mut Buckets, revision: u64, from: Position) {
     let compacted = key_of(Position::new(from.revision.min(revision), 0), false);
     let compactions = COMPACTIONS.into_iter().filter(|_| from.revision > 0);
     let mut meta: BTreeMap<Vec<u8>, Vec<u8>> = compactions
         .map(|it| (it.into(), compacted.clone()))
         .collect();
-    // With a term and no storage version, it is a file of etcd 3.5. Later ones upgrade it, and 3.4 can read it.
+    // A term without a storage version marks the file as etcd 3.5's. Later versions upgrade such a file, and 3.4 can
+    // read it.
     meta.extend(["consistent_index", "term"].map(|it| (it.into(), 1_u64.to_be_bytes().to_vec())));
     buckets.insert(META, meta);
     buckets
         .extend([ALARMS, "cluster", "members", "members_removed"].map(|it| (it, BTreeMap::new())));
 }
 
-/// The file, on its way to the client.
+/// Sends the file to the client in messages of `BLOB_BYTES`, followed by its hash.
 struct FileSender<'a> {
     writer: &'a mut ResponseWriter,
     header: Option<ResponseHeader>,
@@ -402,7 +406,7 @@ impl FileSender<'_> {
         self.send(blob).await
     }
 
-    /// A client that stops reading must not keep the history pinned.
+    /// Sends one message. The timeout prevents a client that stops reading from keeping the history pinned.
     async fn send(&mut self, blob: Vec<u8>) -> Result<()> {
         let (remaining_bytes, version) = (self.left_bytes as u64, VERSION.to_owned());
         let response = SnapshotResponse {

@@ -1,4 +1,5 @@
-//! Makes the state of a keyspace from a snapshot of etcd 3.4 to 3.7, or from the `db` of a stopped member.
+//! Builds the state of a `kv` keyspace from a snapshot of etcd 3.4 to 3.7, or from the file `db` of a stopped etcd
+//! member.
 
 use super::member_log::AppliedIndex;
 use super::reader::{Reader, Result, SnapshotError, damaged};
@@ -16,19 +17,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{Read, Seek};
 
-/// The newest layout that is known.
+/// The newest storage version of etcd that can be imported.
 const STORAGE_VERSION_MAX: (u64, u64) = (3, 7);
 
-/// The number of the alarm that etcd raises when its members differ.
+/// etcd's number for the alarm that the data of its members differs.
 const CORRUPT: i32 = 2;
 
-/// Restores go on above the revision, and must leave numbers for that.
+/// The highest revision that can be imported. Restores continue above the old revision, so enough numbers must remain.
 const REVISION_MAX: u64 = 1 << 62;
 
-/// A store with more than half of the default limit gets twice its size, in steps of this.
+/// If the data takes more than half of the default size limit, the keyspace's limit is twice the data's size, rounded
+/// up to a multiple of this.
 const LIMIT_STEP_BYTES: u64 = 1 << 30;
 
-/// A file of etcd whose hash, if it has one, is right.
+/// An opened etcd snapshot, or the file `db` of an etcd member. If the file has a hash, the hash has been verified.
 pub struct SnapshotFile<F> {
     reader: Reader<F>,
     buckets: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -37,14 +39,14 @@ pub struct SnapshotFile<F> {
     has_hash: bool,
 }
 
-/// What a file has, and the state that was made of it.
+/// The state that was built from an etcd snapshot, with a summary of the snapshot's contents.
 #[non_exhaustive]
 pub struct ImportedSnapshot {
-    /// The state of a group of the machine `kv`.
+    /// The state for a group that runs the state machine `kv`.
     pub state: FrozenHost,
-    /// The revision of the source.
+    /// The revision that etcd had reached.
     pub revision: u64,
-    /// Its oldest revision that can be read.
+    /// etcd's compacted revision, which is the oldest revision that could still be read.
     pub compacted: u64,
     /// The number of keys.
     pub keys: u64,
@@ -54,17 +56,17 @@ pub struct ImportedSnapshot {
     pub users: u64,
     /// The number of roles.
     pub roles: u64,
-    /// The number of members of its cluster that vote. The snapshot of a door has none.
+    /// The number of voting members in the etcd cluster. It is 0 for a snapshot that Margay's etcd proxy has written.
     pub voters: usize,
     /// Whether callers must log in.
     pub is_auth_enabled: bool,
-    /// The size of the store, as it counts towards its limit.
+    /// The size of the imported data, as it counts towards the keyspace's size limit.
     pub bytes: u64,
-    /// The limit that it was given.
+    /// The size limit that was chosen for the keyspace.
     pub bytes_max: u64,
-    /// Whether the file has a hash. The `db` of a member has none, so a changed byte may go unnoticed.
+    /// Whether the file has a hash. The `db` of a member has none, so corruption may go unnoticed.
     pub has_hash: bool,
-    /// Whether the source had the alarm that its members differ.
+    /// Whether etcd had raised the alarm `CORRUPT`, which means that the data of its members differed.
     pub was_corrupt: bool,
 }
 
@@ -87,10 +89,10 @@ impl fmt::Debug for ImportedSnapshot {
 }
 
 impl<F: Read + Seek> SnapshotFile<F> {
-    /// Reads all of a file, and compares its hash.
+    /// Opens a snapshot. Reads the whole file, and verifies its hash if it has one.
     ///
     /// # Errors
-    /// It is no snapshot, or not whole.
+    /// Fails if the file cannot be read, is not an etcd snapshot, or is truncated or damaged.
     pub fn open(mut file: F) -> Result<Self> {
         let file_bytes = file.seek(std::io::SeekFrom::End(0))?;
         let mut reader = Reader::open(file, file_bytes)?;
@@ -143,7 +145,8 @@ impl<F: Read + Seek> SnapshotFile<F> {
         Ok(opened)
     }
 
-    /// How far the `db` of a member has followed its log. `None` for a snapshot, which has no log.
+    /// Returns the index up to which a member had applied its log to this `db` file. Returns `None` for a snapshot,
+    /// which has no log.
     #[must_use]
     pub fn applied(&self) -> Option<AppliedIndex> {
         let index = self
@@ -156,11 +159,12 @@ impl<F: Read + Seek> SnapshotFile<F> {
         })
     }
 
-    /// Builds the state in memory. Unless it `keeps_revision`, it has no history, and its revision is raised when it is
-    /// restored. The same file always gives the same state.
+    /// Builds the state of the keyspace in memory. The same file always gives the same state.
+    ///
+    /// If `keeps_revision` is false, the state has no history, and its revision is raised when it is restored.
     ///
     /// # Errors
-    /// The file is damaged, or has what a keyspace cannot hold.
+    /// Fails if the file cannot be read, is damaged, or contains data that a keyspace cannot hold.
     pub fn import(mut self, keeps_revision: bool) -> Result<ImportedSnapshot> {
         let compacted = self.compacted()?;
         let mut import = Import::new(compacted, keeps_revision);
@@ -241,7 +245,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
         Ok(members.values().filter(|it| !is_learner(it)).count())
     }
 
-    /// The compacted revision, if the layout is one that is known.
+    /// Returns the compacted revision. Fails if the file's storage version is unknown.
     fn compacted(&self) -> Result<u64> {
         let meta = &self.meta;
         if let Some(version) = meta
@@ -266,7 +270,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
         greatest.ok_or_else(|| damaged("its compacted revision cannot be read"))
     }
 
-    /// All entries of a bucket, which may be missing.
+    /// Returns all entries of a bucket. A missing bucket counts as empty.
     fn read_bucket(&mut self, name: &str) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
         let mut all = BTreeMap::new();
         self.walk(name, |key, value| {
@@ -275,7 +279,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
         Ok(all)
     }
 
-    /// Decodes each value of a bucket. Returns their number.
+    /// Decodes each value of a bucket, and passes it to `take` with its key. Returns the number of entries.
     fn decode_each<M: Message + Default>(
         &mut self,
         name: &str,
@@ -331,8 +335,8 @@ fn add_change(import: &mut Import, revision_key: &[u8], stored: &KeyValue) -> Re
     })
 }
 
-/// Older versions of etcd take several permissions for one range, and ones that allow nothing, such as those with an
-/// empty first key. The role gets what they allow.
+/// Imports a role. Older versions of etcd accept several permissions for the same range, which are merged here. They
+/// also accept permissions that allow nothing, such as those with an empty start key, which are skipped.
 pub(super) fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
     let unfit =
         |why| SnapshotError::Unfit(format!("the role {:?} cannot be taken: {why}", role.name));
@@ -379,7 +383,7 @@ fn add_user(import: &mut Import, user: &StoredUser) -> Result<()> {
     })
 }
 
-/// Passes over what has allowed nothing in etcd either.
+/// Treats the denial `harmless` as success. It is used to skip grants that allowed nothing in etcd either.
 fn ignore_denial(
     harmless: Denial,
     result: std::result::Result<(), Refused>,

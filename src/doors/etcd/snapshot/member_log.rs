@@ -1,7 +1,10 @@
-//! What the directory of a member holds beside its `db`. etcd answers a write when its log has it, and the `db` gets it
-//! up to 100 ms later. Keys of API version 2 never get there.
+//! Reads the write-ahead log of a stopped etcd member, to find the data that its file `db` lacks.
 //!
-//! A file of the log is a row of records. Each has eight bytes before it: seven of length, and the size of its padding.
+//! etcd acknowledges a write once the write is in its log, and updates `db` up to 100 ms later. Keys of API version 2
+//! never reach `db`. An import of `db` alone would lose both.
+//!
+//! A log file is a sequence of protobuf records. Each record is preceded by eight bytes: seven for its length, and one
+//! for the size of its padding.
 
 use prost::Message;
 use std::collections::BTreeSet;
@@ -20,7 +23,7 @@ struct Record {
     data: Vec<u8>,
 }
 
-/// A hard state has its commit index in the same field.
+/// A log entry. A hard state record is decoded with this type too, and then `index` is its commit index.
 #[derive(Message)]
 struct Entry {
     #[prost(uint64, tag = "3")]
@@ -29,44 +32,47 @@ struct Entry {
     data: Vec<u8>,
 }
 
-/// The fields that tell a write from the other requests.
+/// The fields of an etcd request that distinguish writes from other requests.
 #[derive(Message)]
 struct Request {
-    /// The path in version 2, and a read in version 3.
+    /// The key's path in a request of API version 2. In version 3, this field holds a range request, which is a read.
     #[prost(bytes = "vec", optional, tag = "3")]
     path: Option<Vec<u8>>,
-    /// Only in version 3.
+    /// The request header, which only API version 3 has.
     #[prost(bytes = "vec", optional, tag = "100")]
     header: Option<Vec<u8>>,
     #[prost(bytes = "vec", optional, tag = "1012")]
     login: Option<Vec<u8>>,
 }
 
-/// How far a `db` has followed its log.
+/// The index up to which an etcd member had applied its log to its file `db`.
 #[derive(Clone, Copy, Debug)]
 pub struct AppliedIndex {
     pub(super) index: u64,
-    /// Before etcd 3.5, the index moves only when a key changes.
+    /// Whether the index covers all applied entries. Before etcd 3.5, it advances only when a key changes.
     pub(super) is_exact: bool,
 }
 
-/// What an import of the `db` alone would lose.
+/// The data in an etcd member's directory that an import of its file `db` alone would lose.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct MemberLog {
-    /// Writes that may have been answered, and that the `db` lacks.
+    /// The number of writes that etcd may have acknowledged, and that `db` lacks.
     pub missing_writes: usize,
-    /// Writes of etcd 3.4 that have changed no key, unless the member was killed and its sign of that is gone.
+    /// The number of committed writes that an etcd 3.4 member may not have applied to `db`. If the member stopped
+    /// cleanly, they changed no key and nothing is lost. They can be missing if the member was killed, and the
+    /// temporary log file that would reveal the kill was removed.
     pub doubtful_writes: usize,
     /// Whether clients have used API version 2.
     pub has_v2_keys: bool,
 }
 
 impl MemberLog {
-    /// Reads the log that belongs to `member/snap/db`. `None` if it is not in its usual place.
+    /// Reads the log that belongs to `db`, which is the path of a file `member/snap/db`. Returns `None` if there is no
+    /// log in `member/wal`.
     ///
     /// # Errors
-    /// The system does not give its bytes.
+    /// Fails if a file or directory cannot be read.
     pub fn beside(db: &Path, applied: AppliedIndex) -> io::Result<Option<Self>> {
         let snap = db.canonicalize()?.with_file_name("");
         let wal = snap.with_file_name("wal");
@@ -81,7 +87,8 @@ impl MemberLog {
                 match (record.kind, Entry::decode(&record.data[..])) {
                     (HARD_STATE, Ok(state)) => commit = state.index,
                     (ENTRY, Ok(entry)) => {
-                        // A later leader overwrites the entries from here on.
+                        // An entry with a repeated index comes from a later leader, and replaces the entries from that
+                        // index on.
                         writes.split_off(&entry.index);
                         let is_write = log.note_request(&entry.data);
                         writes.extend(
@@ -92,7 +99,8 @@ impl MemberLog {
                 }
             }
         }
-        // A clean stop deletes the file that was prepared for the log. After a kill, the commit index may be old, too.
+        // A clean stop deletes the preallocated `.tmp` log file. If it exists, the member was killed, and the recorded
+        // commit index may be outdated too.
         match files_in(&wal, "tmp")?.is_empty() {
             false => log.missing_writes = writes.len(),
             true if applied.is_exact => log.missing_writes = writes.range(..=commit).count(),
@@ -105,7 +113,7 @@ impl MemberLog {
         Ok(Some(log))
     }
 
-    /// Returns whether it may change the `db`.
+    /// Records whether a logged request uses keys of API version 2. Returns whether the request may change `db`.
     fn note_request(&mut self, bytes: &[u8]) -> bool {
         let Request {
             path,
@@ -118,7 +126,8 @@ impl MemberLog {
     }
 }
 
-/// In the order of their names, which is that of their age. A folder that is missing has none.
+/// Returns the files with this extension, sorted by name, which puts the oldest first. A missing folder counts as
+/// empty.
 fn files_in(folder: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
     if !folder.try_exists()? {
         return Ok(Vec::new());
@@ -131,7 +140,7 @@ fn files_in(folder: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// `None` at the zeros behind the last record, or at one that a crash has torn.
+/// Reads the next record. Returns `None` at the zeros after the last record, or at a record that was torn by a crash.
 fn next_record(file: &mut impl Read) -> io::Result<Option<Record>> {
     let mut take = |count: u64| {
         let mut bytes = Vec::new();

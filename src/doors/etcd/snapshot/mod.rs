@@ -1,4 +1,5 @@
-//! etcd's snapshots: a file of bbolt, followed by its SHA-256.
+//! Imports and exports etcd's snapshots, so that data can move between etcd and a `kv` keyspace (the *store*). A
+//! snapshot is a file in the format of bbolt, etcd's database, followed by its SHA-256.
 //!
 //! ```text
 //!   file ── reader ── import ──> a state that `margay restore` installs

@@ -1,5 +1,7 @@
-//! Reads the buckets of a file of bbolt. The file is not trusted: no page is read twice, so time and memory stay within
-//! its size. The libraries for this format map the file and believe it.
+//! Reads the buckets (named key-value trees) of a file in the format of bbolt, etcd's database.
+//!
+//! The existing libraries for this format map the file into memory and trust its contents. This reader does not trust
+//! the file. It visits no page twice, so its time and memory are bounded by the file's size.
 
 use super::pages::{
     BRANCH, BUCKET_BYTES, ELEMENT_BYTES, HEADER_BYTES, IS_BUCKET, LEAF, MAGIC, META_BYTES, VERSION,
@@ -9,19 +11,19 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::{error, fmt};
 
-/// Why a file cannot be imported.
+/// The reason why an etcd snapshot cannot be imported.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// The system does not give its bytes.
+    /// Reading the file failed with an I/O error.
     Unreadable(io::Error),
-    /// It is something else.
+    /// The file is not an etcd snapshot.
     NoSnapshot,
-    /// It has fewer bytes than it should: these, of those.
+    /// The file is truncated. Holds the actual size and the required size, in bytes.
     CutShort(u64, u64),
-    /// It is not as etcd has written it.
+    /// The file is corrupt. Holds a description of the damage.
     Damaged(String),
-    /// It is whole, but has what a keyspace cannot hold.
+    /// The file is intact, but contains data that a keyspace cannot hold.
     Unfit(String),
 }
 
@@ -53,13 +55,13 @@ pub(super) fn damaged(why: impl Into<String>) -> SnapshotError {
     SnapshotError::Damaged(why.into())
 }
 
-/// Gets the flags, the key and the value of each element of a tree.
+/// A callback that receives the flags, the key and the value of each leaf element of a tree.
 type Visitor<'a> = dyn FnMut(u32, &[u8], &[u8]) -> Result<()> + 'a;
 
 /// The flags, the key and the value of an element.
 type Entry<'a> = (u32, &'a [u8], &'a [u8]);
 
-/// What a meta page says.
+/// The contents of a meta page.
 struct Meta {
     page_bytes: u64,
     root: u64,
@@ -76,7 +78,8 @@ pub(super) struct Reader<F> {
 impl<F: Read + Seek> Reader<F> {
     pub(super) fn open(mut file: F, file_bytes: u64) -> Result<Self> {
         let first = read_meta(&mut file, 0, file_bytes)?.ok_or(SnapshotError::NoSnapshot)?;
-        // If the other one was the newer, its transaction would be missing without a word.
+        // Both meta pages must be intact. If the damaged page were the newer one, its transaction would be lost
+        // silently.
         let second = read_meta(&mut file, first.page_bytes, file_bytes)?
             .filter(|it| it.page_bytes == first.page_bytes);
         let second = second.ok_or_else(|| damaged("its second page is damaged"))?;
@@ -108,7 +111,7 @@ impl<F: Read + Seek> Reader<F> {
         &mut self.file
     }
 
-    /// The value of each bucket, by its name.
+    /// Returns the record of each bucket, by the bucket's name. Pass such a record to `walk` to read the bucket.
     pub(super) fn buckets(&mut self) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
         let mut all = BTreeMap::new();
         self.walk(&self.meta.root.to_le_bytes(), &mut |flags, name, value| {
@@ -118,7 +121,7 @@ impl<F: Read + Seek> Reader<F> {
         Ok(all)
     }
 
-    /// Visits a bucket in the order of its keys.
+    /// Calls `visit` for each entry of a bucket, in the order of the keys.
     pub(super) fn walk(&mut self, bucket: &[u8], visit: &mut Visitor<'_>) -> Result<()> {
         let mut last = Vec::new();
         let visit: &mut Visitor<'_> = &mut |flags, key, value| {
@@ -152,7 +155,7 @@ impl<F: Read + Seek> Reader<F> {
         Ok(())
     }
 
-    /// A page, with the further ones that belong to it.
+    /// Reads a page together with its overflow pages.
     fn read_page(&mut self, page: u64) -> Result<Vec<u8>> {
         self.mark(page)?;
         let (page_bytes, mut bytes) = (self.meta.page_bytes, Vec::new());
@@ -188,7 +191,7 @@ impl<F: Read + Seek> Reader<F> {
     }
 }
 
-/// `None` unless there is a meta at this offset.
+/// Reads the meta page at `offset`. Returns `None` if bbolt's magic number is not there.
 fn read_meta(file: &mut (impl Read + Seek), offset: u64, file_bytes: u64) -> Result<Option<Meta>> {
     let (mut page, wanted) = (Vec::new(), (HEADER_BYTES + META_BYTES + 8) as u64);
     file.seek(SeekFrom::Start(offset))?;
@@ -216,7 +219,7 @@ fn read_meta(file: &mut (impl Read + Seek), offset: u64, file_bytes: u64) -> Res
     }))
 }
 
-/// The offsets of the elements of a page of this kind.
+/// Returns the offsets of a page's elements, or `None` if the page is not of this kind.
 fn elements(page: &[u8], kind: u16) -> Option<impl Iterator<Item = usize> + use<>> {
     let count = length::<2>(page, 10).filter(|_| number::<2>(page, 8) == Some(kind.into()))?;
     Some((0..count).map(|it| HEADER_BYTES + it * ELEMENT_BYTES))
@@ -229,7 +232,8 @@ fn children(page: &[u8]) -> Option<Vec<u64>> {
     children.filter(|it| !it.is_empty())
 }
 
-/// Each entry lies behind the one before, so that no byte counts twice.
+/// Returns the entries of a leaf page, or `None` if it is malformed. Each entry must start after the end of the
+/// previous entry, so that no byte is used twice.
 fn leaf_entries(page: &[u8]) -> Option<Vec<Entry<'_>>> {
     let mut end = 0;
     let entry = |at: usize| {
@@ -243,7 +247,7 @@ fn leaf_entries(page: &[u8]) -> Option<Vec<Entry<'_>>> {
     elements(page, LEAF)?.map(entry).collect()
 }
 
-/// The number of `N` bytes at this offset.
+/// Reads a little-endian number of `N` bytes at offset `at`.
 fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<u64> {
     let digits = bytes.get(at..)?.first_chunk::<N>()?;
     Some(

@@ -1,15 +1,16 @@
-//! The buckets and keys under which etcd stores its data in a snapshot.
+//! The buckets (tables) and keys under which etcd stores its data in a snapshot.
 //!
 //! | bucket | key | value |
 //! | --- | --- | --- |
-//! | `key` | revision, `_`, number of the change, and `t` for a deletion | the pair |
-//! | `meta` | `finishedCompactRev`, `scheduledCompactRev` | a revision, written like a key of `key` |
-//! | `lease` | id | id, time to live, what was left of it |
-//! | `members` | id | the member, as JSON |
-//! | `auth` | `authEnabled`, `authRevision` | a byte, a number |
+//! | `key` | revision, `_`, index of the change in the revision, and `t` for a deletion | a `KeyValue` |
+//! | `meta` | `finishedCompactRev`, `scheduledCompactRev` | a revision, encoded like a key of the bucket `key` |
+//! | `lease` | lease id | id, TTL and remaining TTL |
+//! | `members` | member id | the member, as JSON |
+//! | `auth` | `authEnabled`, `authRevision` | one byte, a number |
 //! | `authUsers`, `authRoles` | name | the user, the role |
 //!
-//! Numbers in keys have eight bytes, the highest first. Values are messages of protobuf.
+//! Numbers in keys have eight bytes and are big-endian. The values in the buckets `key`, `lease`, `authUsers` and
+//! `authRoles` are protobuf messages.
 
 use margay_resources::kv::Position;
 
@@ -22,15 +23,15 @@ pub(super) const ROLES: &str = "authRoles";
 pub(super) const MEMBERS: &str = "members";
 pub(super) const ALARMS: &str = "alarm";
 
-/// The keys of `meta` that have a compacted revision. A compaction that is only scheduled counts, too.
+/// The keys in the bucket `meta` that hold a compacted revision. A compaction that is only scheduled counts too.
 pub(super) const COMPACTIONS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 pub(super) const AUTH_ENABLED: &str = "authEnabled";
 pub(super) const AUTH_REVISION: &str = "authRevision";
 
-/// The size of the SHA-256.
+/// The size of the SHA-256 at the end of a snapshot.
 pub(super) const HASH_BYTES: usize = 32;
 
-/// The key of a change in the bucket `key`.
+/// Returns the key under which a change is stored in the bucket `key`.
 pub(super) fn key_of(position: Position, is_deletion: bool) -> Vec<u8> {
     let mark: &[u8] = if is_deletion { b"t" } else { b"" };
     [
@@ -42,7 +43,7 @@ pub(super) fn key_of(position: Position, is_deletion: bool) -> Vec<u8> {
     .concat()
 }
 
-/// The revision in such a key, and whether it is that of a deletion.
+/// Parses a key of the bucket `key`. Returns the revision, and whether the change is a deletion.
 pub(super) fn read_key(key: &[u8]) -> Option<(u64, bool)> {
     let (revision, rest) = key.split_first_chunk()?;
     let revision = u64::try_from(i64::from_be_bytes(*revision)).ok()?;

@@ -1,16 +1,21 @@
-//! What differs for a snapshot without a leader. No command can pin the history then, and none can change it.
+//! The steps of a snapshot export that differ when the keyspace has no leader, and the data comes from an arbitrary
+//! replica.
+//!
+//! Without a leader, no command can pin the history against compaction. That is not needed either, because no command
+//! can compact it.
 
 use crate::etcd::failure::{Code, Failure, Result};
 use crate::etcd::store_access::{ReadSource, StoreAccess};
 use margay_resources::kv::{As, Authorize, Changes, Denial, Keys, Position, Refused, Salt, Status};
 
-/// Returns the revision of a replica, and the first change of its history.
+/// Checks that the caller may take a stale snapshot. Returns the replica's revision, and the position of the first
+/// change in its history.
 pub(super) async fn begin(
     access: StoreAccess<'_>,
     replica: ReadSource<'_>,
 ) -> Result<(u64, Position)> {
     if !access.store.settings.allows_stale_snapshot {
-        // With `Unavailable`, etcdctl would try again for ever.
+        // Do not return `Unavailable`, because `etcdctl` would then retry forever.
         let why = "the store has no leader. A door with --allow-stale-snapshot saves what one replica has";
         return Err(Failure::new(Code::FailedPrecondition, why));
     }
@@ -19,7 +24,8 @@ pub(super) async fn begin(
         .await?
         .value()??;
     let standing = replica.ask(&Status).await?.value()?;
-    // The changes of the compacted revision itself are gone if they were many.
+    // The changes of the compacted revision itself may be gone, if there were many. Check whether they can still be
+    // read.
     let mut changes = Changes::new(Keys::One(&[]), Position::new(standing.compacted, 0));
     changes.through = standing.compacted;
     let from = match replica.ask(&As(access.caller, changes)).await?.value()? {
@@ -34,7 +40,8 @@ pub(super) async fn begin(
     Ok((revision, from))
 }
 
-/// Only a command reads the hash of a password, so that those who may just read the keyspace get none.
+/// Returns `None` if the user has no password, and fails otherwise. Only a command can read a password hash, so that
+/// clients with mere read access cannot get it, and commands need a leader.
 pub(super) async fn password_of(replica: ReadSource<'_>, user: &str) -> Result<Option<Vec<u8>>> {
     let why = "passwords cannot be read without a leader: first run `margay recover`, or save a stopped node with \
                `margay backup create --data`";

@@ -1,10 +1,15 @@
-//! Writes a file of bbolt from its first byte to its last, so that it can be sent while it is made.
+//! Writes a file in the format of bbolt, etcd's database, from its first byte to its last. The file can thus be sent
+//! while it is generated.
+//!
+//! One bucket (key-value tree) is too large to hold in memory, and is encoded leaf by leaf. The other buckets are
+//! small.
 //!
 //! ```text
-//!   head: two metas, no free pages │ the leaves of the large bucket │ tail: its branches, all other buckets
+//!   head: two meta pages, empty free list │ leaves of the large bucket │ tail: its branches, all other buckets
 //! ```
 //!
-//! The head names the root, so the layout is planned first, from the sizes of the large bucket's entries alone.
+//! The head contains the page number of the root, so the layout must be planned first. Planning needs only the keys and
+//! the value sizes of the large bucket.
 
 use super::pages::{
     BRANCH, ELEMENT_BYTES, FREE_LIST, HEADER_BYTES, IS_BUCKET, LEAF, MAGIC, META, VERSION, checksum,
@@ -21,10 +26,10 @@ pub(super) type Entry = (Vec<u8>, Vec<u8>);
 /// The small buckets, by name, each with its entries.
 pub(super) type Buckets = BTreeMap<&'static str, BTreeMap<Vec<u8>, Vec<u8>>>;
 
-/// A leaf of the large bucket.
+/// A planned leaf page of the large bucket.
 pub(super) struct Leaf {
     page: usize,
-    /// The places of its entries in the bucket.
+    /// The indexes of the leaf's entries within the bucket.
     pub(super) entries: Range<usize>,
 }
 
@@ -39,7 +44,7 @@ impl Leaf {
     }
 }
 
-/// All of a file but the values of its large bucket.
+/// The plan of a file. The head and the tail are already encoded, but the leaves of the large bucket are not.
 pub(super) struct Layout {
     pub(super) head: Vec<u8>,
     pub(super) leaves: Vec<Leaf>,
@@ -48,7 +53,8 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// The large bucket has `count` entries. `entry` gives the key of each, and the size of its value.
+    /// Plans a file. The large bucket is called `name`, and has `count` entries. `entry` returns the key and the value
+    /// size of the entry with a given index.
     pub(super) fn plan(
         name: &'static str,
         count: usize,
@@ -102,7 +108,7 @@ impl Layout {
     }
 }
 
-/// The pages behind the large bucket's leaves.
+/// The pages that follow the large bucket's leaves.
 struct Tail {
     first_page: usize,
     bytes: Vec<u8>,
@@ -113,7 +119,7 @@ impl Tail {
         self.first_page + self.bytes.len() / PAGE_BYTES
     }
 
-    /// Returns its root.
+    /// Appends a tree with these entries, and returns the number of its root page.
     fn add_tree(&mut self, flags: u32, entries: &[Entry]) -> usize {
         let mut children = Vec::new();
         for (part, _) in split(entries.iter().map(|(key, value)| key.len() + value.len())) {
@@ -127,7 +133,8 @@ impl Tail {
         self.add_branches(children)
     }
 
-    /// Joins pages, each with its first key, and returns their root.
+    /// Appends the branch pages above `children`, and returns the number of the root page. Each child is given as its
+    /// first key and its page number.
     fn add_branches(&mut self, mut children: Vec<(Vec<u8>, usize)>) -> usize {
         while children.len() > 1 {
             let parts = split(children.iter().map(|(key, _)| key.len()));
@@ -142,8 +149,9 @@ impl Tail {
     }
 }
 
-/// Divides entries of these sizes among nodes, each with its bytes. There is always a node. None has a single entry
-/// unless it is the only one: bbolt relies on that of its branches.
+/// Distributes entries with these sizes over tree nodes. Returns the index range and the size in bytes of each node,
+/// and always at least one node. If there are several nodes, each has at least two entries, because bbolt relies on
+/// that for branches.
 fn split(sizes: impl ExactSizeIterator<Item = usize>) -> Vec<(Range<usize>, usize)> {
     let (count, mut nodes, mut node) = (sizes.len(), Vec::new(), (0..0, HEADER_BYTES));
     for (index, bytes) in sizes.map(|it| ELEMENT_BYTES + it).enumerate() {
@@ -191,7 +199,7 @@ fn branch(page: usize, children: &[(Vec<u8>, usize)]) -> Vec<u8> {
     finish(page, BRANCH, children.len(), &[&elements, &data])
 }
 
-/// Its transaction is its own number, as in a new file.
+/// Encodes a meta page. Its transaction id equals its page number, as in a new bbolt file.
 fn meta(page: usize, root: usize, page_count: usize) -> Vec<u8> {
     let mut meta = [
         MAGIC.to_le_bytes(),
@@ -208,7 +216,7 @@ fn meta(page: usize, root: usize, page_count: usize) -> Vec<u8> {
     finish(page, META, 0, &[&meta, &checksum(&meta).to_le_bytes()])
 }
 
-/// Puts a header before the parts, and fills the last page.
+/// Encodes a page from a header and `parts`, padded with zeros to a multiple of the page size.
 fn finish(page: usize, kind: u16, count: usize, parts: &[&[u8]]) -> Vec<u8> {
     let pages =
         (HEADER_BYTES + parts.iter().map(|it| it.len()).sum::<usize>()).div_ceil(PAGE_BYTES);

@@ -1,4 +1,4 @@
-//! An event, as all its watchers share it.
+//! A watch event, which is encoded once and shared by all watchers that receive it.
 
 use crate::etcd::protocol::messages::{self, EncodedEvent, KeyValue};
 use bytes::Bytes;
@@ -7,7 +7,8 @@ use prost::Message;
 const PUT: i32 = 0;
 const DELETE: i32 = 1;
 
-/// The kind of an event that has only key and revision, because nobody wanted its long values. No client gets one.
+/// The kind of a placeholder event that has only a key and a revision. Its long values were not fetched, because no
+/// watcher wanted them. Such an event is never sent to a client.
 pub(super) const OMITTED: i32 = -1;
 
 #[derive(Clone)]
@@ -15,18 +16,19 @@ pub(super) struct Event {
     pub(super) kind: i32,
     pub(super) key: Bytes,
     pub(super) revision: u64,
-    /// Of its longer value.
+    /// The length of the new or the previous value, whichever is longer.
     pub(super) value_bytes: usize,
     encoded: EncodedEvent,
-    /// The previous version is the last field, and begins here.
+    /// The offset in `encoded` at which the key's previous version begins. That is the last field, so it can be cut
+    /// off.
     previous_at: usize,
 }
 
 impl Event {
-    /// A deletion has left the version 0.
+    /// Creates the event for a change. A `pair` with version 0 stands for a deletion.
     pub(super) fn new(pair: KeyValue, previous: Option<KeyValue>) -> Self {
         let kind = if pair.version == 0 { DELETE } else { PUT };
-        // A copy, so that an event does not keep a whole page alive.
+        // Copy the key, so that the event does not keep the whole response from the store in memory.
         let key = Bytes::copy_from_slice(&pair.key);
         let revision = pair.mod_revision.cast_unsigned();
         let value_bytes = previous
@@ -61,7 +63,7 @@ impl Event {
         }
     }
 
-    /// Its memory.
+    /// Returns the memory that the event uses.
     pub(super) fn bytes(&self) -> usize {
         size_of::<Self>() + self.key.len() + self.encoded.encoded_len()
     }

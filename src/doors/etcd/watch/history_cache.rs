@@ -1,6 +1,7 @@
-//! What watchers that are behind have lately found in the history. Others of the same keys need not search it again.
+//! Caches the events that lagging watchers have recently read from the keyspace's history, so that other watchers of
+//! the same keys need not scan the history again.
 //!
-//! The past does not change, so a pass is right for a watcher that came later, too.
+//! Past revisions never change, so a cached scan is also valid for a watcher that was created later.
 
 use super::event::Event;
 use crate::etcd::limits::SMALL_BYTES_MAX;
@@ -9,9 +10,10 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
-/// Beyond this, the oldest passes are forgotten.
+/// The maximum size of the cache. Beyond it, the oldest scans are dropped.
 const BYTES_MAX: usize = 1 << 20;
-/// Counts for each pass, so that there are few to search.
+/// The size that each scan counts in addition to its contents. It limits the number of scans, which are searched
+/// linearly.
 const SCAN_OVERHEAD_BYTES: usize = 2 << 10;
 
 #[derive(Default)]
@@ -20,12 +22,13 @@ pub(super) struct HistoryCache {
     bytes: usize,
 }
 
-/// All events of some keys in some revisions, before any filter.
+/// All events of one key range in a range of revisions, before any watcher's filters are applied.
 struct CachedScan {
     request: WatchCreateRequest,
     revisions: RangeInclusive<u64>,
     events: Vec<Event>,
-    /// Never so many that they would need room.
+    /// The size that the scan counts in the cache. It is at most `SMALL_BYTES_MAX`, so the events need no memory
+    /// reservation.
     bytes: usize,
 }
 
@@ -39,7 +42,8 @@ impl CachedScan {
 }
 
 impl HistoryCache {
-    /// The events of the first of these revisions, and the revision through which they are complete.
+    /// Looks for a scan that contains the first revision of `wanted`. Returns its events within `wanted`, and the
+    /// revision through which they are complete.
     pub(super) fn find(
         &self,
         request: &WatchCreateRequest,
@@ -62,7 +66,8 @@ impl HistoryCache {
         ))
     }
 
-    /// Many events are not kept: to deliver them costs as much as to read them again.
+    /// Caches the result of a scan, unless it is large. Delivering many events costs as much as reading them again, so
+    /// caching them gains little.
     pub(super) fn note(
         &mut self,
         request: &WatchCreateRequest,
@@ -83,7 +88,7 @@ impl HistoryCache {
             self.bytes += event_bytes;
         } else if bytes <= SMALL_BYTES_MAX {
             self.all.push_back(CachedScan {
-                // Copies, so that a pass does not keep a whole message alive.
+                // Copy the keys, so that the scan does not keep the whole request message in memory.
                 request: WatchCreateRequest {
                     key: Bytes::copy_from_slice(&request.key),
                     range_end: Bytes::copy_from_slice(&request.range_end),

@@ -1,4 +1,8 @@
-//! Follows the store for all watchers of a door.
+//! Fetches the changes of the store (the `kv` keyspace) once for all watchers of the etcd proxy.
+//!
+//! The hub polls the store, and appends the changes to the *ring*, the buffer of recent events. The ring's *head* is
+//! the newest revision that it has. The hub also reads the store's history for watchers that need older events than the
+//! ring has.
 
 use super::event::Event;
 use super::history_cache::HistoryCache;
@@ -24,23 +28,24 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::sleep;
 
-/// Nodes of an older version do not let a query wait. They are asked this often while nothing changes.
+/// The polling interval while nothing changes, for nodes of an older version that do not support long polling.
 const POLL: Duration = Duration::from_millis(5);
 
-/// The pause after a failure.
+/// The pause before a failed operation is retried.
 pub(in crate::etcd) const RETRY: Duration = Duration::from_millis(100);
 
-/// What the hub gets of every value while most long ones are watched, as in Kubernetes. Their rest would cost two more
-/// round trips.
+/// How many bytes of each value the hub requests while most long values belong to watched keys, as with Kubernetes.
+/// Fetching the rest of such a value separately would cost two more round trips.
 const WATCHED_HEAD_BYTES: u32 = 32 << 10;
 
-/// The hub gives up on a revision that is larger than this, and so much more for each watcher. It is then cheaper that
-/// each watcher asks for its own part, and those of other keys need not wait for a huge deletion to be read.
+/// The hub skips a revision that is larger than this plus `PULL_BYTES_BY_WATCHER` for each watcher. It is then cheaper
+/// for each watcher to read its own part of the revision. Watchers of other keys also need not wait until a huge
+/// deletion has been read.
 const PULL_BYTES_MIN: usize = 8 << 20;
 const PULL_BYTES_BY_WATCHER: usize = 16 << 10;
 
 pub(in crate::etcd) struct Hub {
-    /// Pays for the events that streams have taken.
+    /// The memory for the events that streams are sending to their clients.
     pub(in crate::etcd) pool: MemoryPool,
     pub(super) catch_ups: Semaphore,
     pull_bytes_max: usize,
@@ -79,7 +84,8 @@ impl Hub {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for an answer of the store: an error would end all watchers of a stream for good.
+    /// Returns the store's current status. Retries until the store responds, because an error would end all watchers of
+    /// a stream permanently.
     pub(super) async fn read_situation(&self, store: &Store) -> Situation {
         let read = async {
             loop {
@@ -92,8 +98,9 @@ impl Hub {
         self.situation_reads.get(read).await
     }
 
-    /// The next events of a watcher that is behind the ring, with the revision through which they are complete; or the
-    /// revision before which the history is gone.
+    /// Reads events from revision `from` on, for a watcher that is behind the ring. Returns the events, and the
+    /// revision through which they are complete. If the history was compacted, the inner `Err` has the compacted
+    /// revision.
     pub(super) async fn history(
         &self,
         store: &Store,
@@ -101,7 +108,7 @@ impl Hub {
         from: u64,
         reservation: &mut Reservation,
     ) -> Result<std::result::Result<(Vec<Event>, u64), u64>> {
-        // Who waits for a turn may find that those before have done the work.
+        // Check the cache only after the wait, because an earlier watcher may have read the same events meanwhile.
         let _permit = self.catch_ups.acquire().await;
         let wanted = from..=self.ring().head();
         if let Some(found) = self.history_cache().find(request, &wanted) {
@@ -125,7 +132,8 @@ impl Hub {
         )
     }
 
-    /// Makes the first pass for a watcher that will be behind the ring, and then waits for ever.
+    /// Fills the history cache for a watcher that is about to be created, if it will start behind the ring. Never
+    /// returns, so the caller must drop the future.
     pub(super) async fn read_ahead(
         &self,
         store: &Store,
@@ -133,30 +141,30 @@ impl Hub {
     ) -> Infallible {
         let from = request.start_revision.cast_unsigned();
         if self.ring().is_behind(from) && !request.key.is_empty() {
-            // In no room at all, so that it ends at once if the pass is too large to be noted.
+            // An empty pool makes the read fail early if the result is too large to be cached.
             let mut reservation = MemoryPool::new(0).reserve();
-            // The watcher meets any failure again.
+            // A failure can be ignored, because the watcher repeats the read.
             let _ = self.history(store, request, from, &mut reservation).await;
         }
         pending().await
     }
 
-    /// There is a watcher.
+    /// Wakes the hub after a watcher was added. The hub sleeps while there are no watchers.
     pub(super) fn wake(&self) {
         self.watcher_added.notify_one();
     }
 
-    /// Is ready when the head has moved after this call.
+    /// Returns a future that completes when the hub next updates the ring's head.
     pub(super) fn head_moved(&self) -> Notified<'_> {
         self.head_moved.notified()
     }
 
-    /// Runs for ever. Without watchers, it has no session and costs the store nothing.
+    /// Keeps the ring up to date, and never returns. Without watchers, the hub has no session and sends no queries.
     pub(in crate::etcd) async fn follow(&self, store: &Store) {
         loop {
             tokio::select! {
                 biased;
-                // All streams end with it, and no later one may get events of the store before.
+                // All streams end when the store is replaced, and new streams must not get events of the old store.
                 () = store.replaced() => {
                     self.ring().skip_to(0);
                     *self.history_cache() = HistoryCache::default();
@@ -177,7 +185,7 @@ impl Hub {
         }
     }
 
-    /// Follows the store in one session, until there are no watchers.
+    /// Opens a session, and polls the store in it until no watchers are left.
     async fn listen(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
         let (mut head_bytes, mut seen, mut rights_changes) = (VALUE_HEAD_BYTES, None, 0);
@@ -203,7 +211,9 @@ impl Hub {
         }
     }
 
-    /// Waits briefly for an entry after `seen`, and takes all changes. Returns the index up to which the ring has them.
+    /// Waits briefly for a log entry after `seen`, and then adds all new changes to the ring. Returns the log index up
+    /// to which the ring is complete. `head_bytes` is how many bytes of each value to request, and is adjusted to the
+    /// workload.
     async fn catch_up(
         &self,
         store: &Store,
@@ -211,7 +221,7 @@ impl Hub {
         mut seen: Option<Index>,
         head_bytes: &mut u32,
     ) -> Result<Index> {
-        // No watcher that holds room can stop the hub.
+        // Use a private pool, so that watchers that hold memory cannot block the hub.
         let pool = MemoryPool::new(
             self.pull_bytes_max
                 .min(PULL_BYTES_MIN + self.watcher_count() * PULL_BYTES_BY_WATCHER),
@@ -231,7 +241,7 @@ impl Hub {
             )
             .await;
             let mut ring = self.ring();
-            // A first watcher has set the head meanwhile.
+            // Adding the first watcher has moved the head meanwhile, so the result does not fit.
             if ring.head() != head {
                 continue;
             }
@@ -251,7 +261,7 @@ impl Hub {
                     }
                 }
                 Ok(PullResult::Compacted(revision)) => ring.skip_to(revision - 1),
-                // Most watchers want little of that revision, and can get it by themselves.
+                // Skip the oversized revision. Most watchers need little of it, and read their part from the store.
                 Err(failure) if failure == TOO_LARGE => ring.skip_to(head + 1),
                 Err(failure) => return Err(failure),
             }
@@ -259,7 +269,8 @@ impl Hub {
     }
 }
 
-/// How much of each value to get after these events. `None` if none of them is long.
+/// Chooses how many bytes of each value to request next, by whether most long values in `events` were watched. Returns
+/// `None` if none of the values is long.
 fn head_bytes_after(events: &[Event], is_watched: impl Fn(&[u8]) -> bool) -> Option<u32> {
     let is_long = |event: &&Event| event.value_bytes > VALUE_HEAD_BYTES as usize;
     let votes = events

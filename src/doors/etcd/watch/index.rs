@@ -1,14 +1,15 @@
-//! Finds the watchers of a key without looking at the others.
+//! Finds the watchers of a key without checking all watchers.
 //!
-//! All keys of a range begin with the same bytes, its anchor. So only the beginnings of a key need to be looked up, and
-//! only those with the length of some anchor.
+//! Each watcher is indexed by its *anchor*, a prefix that all keys in its range share. A lookup then tries only the
+//! prefixes of the key, and only those whose length some anchor has.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A stream, and a watcher's id in it.
+/// Identifies a watcher by the number of its stream and its id within that stream.
 pub(super) type WatcherId = (u64, i64);
 
+/// The watchers, grouped by the length of their anchor and then by the anchor.
 #[derive(Default)]
 pub(super) struct Index(BTreeMap<usize, BTreeMap<Bytes, BTreeSet<WatcherId>>>);
 
@@ -36,7 +37,8 @@ impl Index {
         }
     }
 
-    /// All watchers of the key, and perhaps some of its neighbours.
+    /// Returns all watchers of `key`. The result may also contain watchers whose anchor matches but whose range
+    /// excludes the key.
     pub(super) fn near(&self, key: &[u8]) -> impl Iterator<Item = WatcherId> {
         let found = self
             .0
@@ -55,7 +57,7 @@ fn anchor(key: &Bytes, range_end: &[u8]) -> Bytes {
     match (key.get(common), &range_end[common..]) {
         _ if range_end.is_empty() => key.clone(),
         _ if range_end == [0] => Bytes::new(),
-        // The range of a prefix ends at its successor.
+        // A range that covers a prefix ends at that prefix with its last byte incremented.
         (Some(byte), [end]) if byte.checked_add(1) == Some(*end) => key.slice(..=common),
         _ => key.slice(..common),
     }

@@ -1,14 +1,18 @@
-//! Watches: how the changes of the store reach the clients that wait for them.
+//! Implements etcd's watches, which deliver the changes of the store (the `kv` keyspace) to clients.
+//!
+//! A query for each watcher would overload the store. So the *hub* fetches all changes once, and puts them into the
+//! *ring*, a buffer of recent events that all watchers share.
 //!
 //! ```text
 //!   store ── Changes ──> hub ──> ring: the newest revisions ──> stream ──> client
 //!     └───── Changes, for a watcher that is behind the ring ──────┘
 //! ```
 //!
-//! The hub's next query already waits at the leader, so changes leave the node with the answer to their write.
+//! The hub uses long polling. Its next query is already waiting at the leader, so a change leaves the node at the same
+//! time as the response to its write.
 //!
-//! Nothing is queued for a watcher. The ring notes only the first revision that it is owed, and its stream fetches the
-//! events when the client has room for them.
+//! No events are queued for a watcher. The ring only records where the watcher's undelivered events are, and the
+//! watcher's stream fetches them when the client can take more.
 
 mod event;
 mod history_cache;

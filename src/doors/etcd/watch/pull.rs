@@ -1,4 +1,5 @@
-//! Reads whole revisions from the store, as events.
+//! Reads changes from the store (the `kv` keyspace), and converts them to watch events. The store's pages may end
+//! inside a revision, but the result always consists of complete revisions.
 
 use super::event::Event;
 use crate::etcd::failure::Result;
@@ -13,37 +14,40 @@ use margay_client::{QueryLevel, Session};
 use margay_resources::kv::{Change, ChangePage, Changes, Follow, Kv, Pair, Refused};
 use margay_types::Index;
 
-/// The hub gets this much of every value, and asks for the rest only if the key is watched. Otherwise it could not keep
-/// up with writers of long values.
+/// How many bytes of each value are requested by default when changes are read for all watchers. The rest is fetched
+/// only if the key is watched. Otherwise the proxy could not keep up with writers of long values.
 pub(super) const VALUE_HEAD_BYTES: u32 = 512;
 
-/// A pull takes no further revision that would take it above this. Clients of gRPC take 4 MiB by default.
+/// A pull stops before a further revision would make its result larger than this. gRPC clients accept messages of up to
+/// 4 MiB by default.
 const PULL_BYTES_MAX: usize = 3 << 20;
 
-/// Events whose long values are asked for at once.
+/// The maximum number of events whose long values are fetched concurrently.
 const VALUES_AT_ONCE: usize = 64;
 
-/// What the store has from some revision on.
+/// The result of reading changes from some revision on.
 pub(super) enum PullResult {
-    /// All events up to `through`, while the store was at `revision`, and its log at `index`.
+    /// All events up to the revision `through`. At the time of the read, the store was at `revision` and its log at
+    /// `index`.
     Events {
         events: Vec<Event>,
         through: u64,
         revision: u64,
         index: Index,
     },
-    /// The history before this revision is gone.
+    /// The history before this revision has been compacted.
     Compacted(u64),
 }
 
-/// A page of changes. Only version 3 of the machine has rights, and etcd's previous values.
+/// A page of changes. `Followed` needs version 3 of `kv`. It adds the rights epoch, which changes when a user may have
+/// lost a right, and defines previous values as etcd does.
 enum ChangesAnswer<'a> {
     Plain(QueryAnswer<Changes<'a>>),
     Followed(QueryAnswer<Follow<'a>>),
 }
 
 impl<'a> ChangesAnswer<'a> {
-    /// Returns the page with the index of its state.
+    /// Queries a page. Returns it with the log index of the state from which it was read.
     async fn of(
         store: &Store,
         session: &Session<Kv>,
@@ -61,7 +65,7 @@ impl<'a> ChangesAnswer<'a> {
         })
     }
 
-    /// The epoch of rights of the state, and the page.
+    /// Decodes the response into the rights epoch and the page.
     fn read(&self) -> Result<(u64, std::result::Result<ChangePage<'_>, Refused>)> {
         match self {
             Self::Plain(answer) => Ok((0, answer.value()?)),
@@ -76,14 +80,15 @@ impl<'a> ChangesAnswer<'a> {
         }
     }
 
-    /// The event of a change whose values are all in the page.
+    /// Returns the event for a change whose values are completely contained in the page.
     fn event(&self, change: &Change<'_>) -> Event {
         let shared = |it: &Pair<'_>| with_bytes(it, self.slice(it.key), self.slice(it.value));
         Event::new(shared(&change.pair), change.previous.as_ref().map(shared))
     }
 }
 
-/// Reads a page, or as many as its first revision needs. The rest of a long value is read if its key `is_wanted`.
+/// Reads one page of changes, or as many pages as the first revision needs. The rest of a long value is fetched only if
+/// `is_wanted` returns true for its key. Otherwise the event is a placeholder without values.
 pub(super) async fn pull(
     store: &Store,
     session: &Session<Kv>,
@@ -130,7 +135,7 @@ pub(super) async fn pull(
             reservation.grow(bytes)?;
             for (change, is_omitted) in changes {
                 if is_omitted {
-                    // A large revision has more pages of them.
+                    // A large revision may have more pages of unwanted values, so request less of each value.
                     query.value_bytes_max = VALUE_HEAD_BYTES;
                 }
                 let is_whole = pairs(change).all(|it| it.value.len() as u64 == it.value_bytes);
@@ -165,7 +170,7 @@ fn pairs<'a>(change: &'a Change<'_>) -> impl Iterator<Item = &'a Pair<'a>> {
     change.previous.iter().chain([&change.pair])
 }
 
-/// The memory of a change, which may be without its values.
+/// Returns the memory that a change needs. The values of an omitted change do not count.
 fn memory_bytes((change, is_omitted): &(&Change<'_>, bool)) -> usize {
     let value_bytes = |it: &Pair<'_>| {
         if *is_omitted {

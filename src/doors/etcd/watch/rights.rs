@@ -1,4 +1,4 @@
-//! Asks whether a caller may watch.
+//! Checks whether an etcd user may watch a range of keys.
 
 use super::hub::RETRY;
 use crate::etcd::credential::Credential;
@@ -11,7 +11,8 @@ use tokio::time::sleep;
 
 const CHECKS_AT_ONCE: usize = 256;
 
-/// Waits until the store says whether the caller may watch these keys. Returns the user, or the reason as etcd has it.
+/// Asks the keyspace whether the caller may read this range, and retries while it is unavailable or overloaded. Returns
+/// the caller's user if users are enabled. The error is the cancel reason, in etcd's wording.
 pub(super) async fn authorize(
     access: StoreAccess<'_>,
     key: &[u8],
@@ -37,7 +38,8 @@ pub(super) async fn authorize(
     }
 }
 
-/// Of these watchers with their ranges, those that are not allowed, with the reason.
+/// Checks the caller's right for each watcher in `all`, given as its id, key and range end. Returns the id and the
+/// reason for each watcher that is not allowed.
 pub(super) async fn denied(
     access: StoreAccess<'_>,
     all: Vec<(i64, Bytes, Bytes)>,

@@ -1,6 +1,9 @@
-//! The newest events, and what each watcher is owed.
+//! Buffers the most recent watch events, and tracks which of them each watcher still has to receive.
 //!
-//! A watcher that is owed nothing has been handed all its events up to the head. Progress is told only of such a one.
+//! All watchers share this buffer, the *ring*, so a slow watcher needs no queue of its own. The *head* is the newest
+//! revision that the ring has. A watcher without pending events has received all its events up to the head, and only
+//! such a watcher may get a progress notification. A watcher that needs older events than the ring has must read them
+//! from the store (the `kv` keyspace).
 
 use super::event::{Event, OMITTED};
 use super::index::{Index, WatcherId};
@@ -13,24 +16,25 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// One look at the ring ends with the revision in which it has passed this many events.
+/// After one search for a watcher's events has examined this many events, it stops at the end of the current revision.
 const SCANNED_MAX: usize = 8_192;
 
-/// A watcher with more events than this looks for them in the ring. The others are told where theirs are, or one
-/// revision for thousands of them would cost each a look at all its events.
+/// The maximum number of pending events whose positions are recorded for a watcher. A watcher with more must search the
+/// ring. Without the positions, a revision that concerns thousands of watchers would make each of them scan all its
+/// events.
 const NOTED_MAX: usize = 8;
 
 pub(super) struct Watcher {
     pub(super) request: WatchCreateRequest,
     pub(super) start: u64,
-    /// The compacted revision when it began. Its events get no previous values, by which Kubernetes knows that it is
-    /// too late.
+    /// The store's compacted revision when the watcher was created. Events of that revision are sent without previous
+    /// values, from which Kubernetes concludes that its watch started too late.
     pub(super) compacted: u64,
 }
 
 impl Watcher {
     pub(super) fn wants(&self, event: &Event) -> bool {
-        // The number of a filter is that of the kind which it leaves out.
+        // A filter has the same number as the kind of event that it excludes.
         !self.request.filters.contains(&event.kind)
             && event.revision >= self.start
             && Keys::of_range(&self.request.key, &self.request.range_end).contains(&event.key)
@@ -41,11 +45,11 @@ impl Watcher {
     }
 }
 
-/// The events that a watcher has not been handed.
+/// The events that a watcher has not received yet.
 struct PendingEvents {
-    /// The first revision that may have one.
+    /// The first revision that may contain a pending event.
     from: u64,
-    /// The numbers of all of them, if those are known.
+    /// The sequence numbers of all pending events, or `None` if the ring must be searched for them.
     noted: Option<Vec<usize>>,
 }
 
@@ -54,7 +58,8 @@ impl PendingEvents {
         Self { from, noted: None }
     }
 
-    /// Returns whether it still knows all its events.
+    /// Records the sequence number of another pending event. Returns whether the numbers of all pending events are
+    /// still known.
     fn note(&mut self, number: usize) -> bool {
         self.noted.take_if(|it| it.len() == NOTED_MAX);
         self.noted.as_mut().map(|it| it.push(number)).is_some()
@@ -68,33 +73,35 @@ struct Stream {
     wake: Arc<Notify>,
 }
 
-/// What is next for a watcher.
+/// The next step for a watcher with pending events.
 pub(super) enum Delivery {
-    /// Its events up to this revision; perhaps none.
+    /// The watcher's events up to the given revision. The list may be empty.
     Events(Vec<Event>, u64),
-    /// The ring does not have this revision, or not all its values.
+    /// The watcher must read from the store, starting at this revision. The ring lacks the revision or some of its
+    /// values, or the events are too large for the memory pool.
     Behind(u64),
-    /// Its events need this many bytes of the room.
+    /// The events need this many bytes, which the memory pool currently lacks.
     NoMemory(usize),
 }
 
 #[derive(Default)]
 pub(super) struct Ring {
     events: VecDeque<Event>,
-    /// The number of the oldest event.
+    /// The sequence number of the first event in `events`. Events are numbered consecutively.
     oldest_number: usize,
     bytes: usize,
-    /// The ring has all events from `first` through `head`.
+    /// The oldest complete revision. The ring has all events from `first` through `head`.
     first: u64,
     head: u64,
     streams: BTreeMap<u64, Stream>,
     opened: u64,
     all: Index,
-    /// A watcher leaves it when its events are no longer noted, so that the rest of a large revision costs nothing.
+    /// The watchers against which new events are matched. Unlike `all`, it omits a watcher that has too many pending
+    /// events to record, so that the rest of a large revision costs nothing for that watcher.
     index: Index,
     watcher_count: usize,
     watched_bytes: usize,
-    /// A lower limit of both sizes, from a small budget.
+    /// A limit from the memory budget. If it is lower, it replaces both `RING_BYTES_MAX` and `WATCHED_BYTES_MAX`.
     bytes_max: Option<usize>,
 }
 
@@ -118,17 +125,19 @@ impl Ring {
         self.watcher_count
     }
 
-    /// Would a new watcher from this revision have to ask the store? Without watchers, that is not known yet.
+    /// Returns whether a new watcher that starts at `revision` would have to read from the store. Returns `false` while
+    /// there are no watchers, because the ring is not kept up to date then.
     pub(super) const fn is_behind(&self, revision: u64) -> bool {
         self.watcher_count > 0 && revision < self.first
     }
 
-    /// Whether a watcher may want events of this key.
+    /// Returns whether some watcher may want the events of this key.
     pub(super) fn is_watched(&self, key: &[u8]) -> bool {
         self.all.near(key).next().is_some()
     }
 
-    /// Returns the number of a new stream, and what wakes it when it is owed something.
+    /// Registers a new stream. Returns its number, and a `Notify` that is signalled when its watchers have pending
+    /// events.
     pub(super) fn open(&mut self) -> (u64, Arc<Notify>) {
         self.opened += 1;
         (
@@ -166,14 +175,15 @@ impl Ring {
             .is_some_and(|it| it.pending.contains_key(&id))
     }
 
-    /// Adds a watcher while the store is at `revision`, unless there are too many.
+    /// Adds a watcher. `revision` is the store's current revision. Returns `false` if the limit on watchers or on the
+    /// size of their keys is reached.
     pub(super) fn add(&mut self, (stream, id): WatcherId, watcher: Watcher, revision: u64) -> bool {
         if self.watcher_count == WATCHERS_MAX
             || self.watched_bytes + watcher.bytes() > self.limit(WATCHED_BYTES_MAX)
         {
             return false;
         }
-        // Without watchers, nobody has followed the store.
+        // While there were no watchers, the ring was not kept up to date.
         if self.watcher_count == 0 && self.head != revision {
             self.skip_to(revision);
         }
@@ -214,7 +224,8 @@ impl Ring {
         true
     }
 
-    /// Takes all events after the head, up to a revision.
+    /// Appends `events`, which must be all events after the head and up to the revision `through`. Wakes the streams
+    /// that want them, and evicts the oldest events if the ring is too large.
     pub(super) fn extend(&mut self, events: Vec<Event>, through: u64) {
         for event in events {
             let near: Vec<WatcherId> = self.index.near(&event.key).collect();
@@ -251,7 +262,7 @@ impl Ring {
         self.streams.values().for_each(|it| it.wake.notify_one());
     }
 
-    /// Goes on after a revision without the events up to it. Each watcher must ask the store for those.
+    /// Empties the ring, and moves the head to `revision`. The watchers must read the skipped events from the store.
     pub(super) fn skip_to(&mut self, revision: u64) {
         for stream in self.streams.values_mut() {
             for (id, watcher) in stream
@@ -271,8 +282,9 @@ impl Ring {
         (self.first, self.head) = (revision + 1, revision);
     }
 
-    /// What is due to the next watcher after the one with the id `last`, so that all get their turn.
-    /// `reserve` pays for it.
+    /// Takes the next delivery for one watcher of a stream, or returns `None` if no watcher has pending events. The
+    /// watchers are served round-robin, starting after the id `last`. `reservation` is resized to cover the returned
+    /// events.
     pub(super) fn take_due(
         &mut self,
         stream: u64,
@@ -316,7 +328,8 @@ impl Ring {
         Some((id, watcher, Delivery::Events(events, through)))
     }
 
-    /// The events among which are all that a watcher is owed. The ring has their revisions.
+    /// Returns a sequence of events that includes all pending events of a watcher. The ring must contain their
+    /// revisions.
     fn candidates(&self, pending: &PendingEvents) -> impl Iterator<Item = &Event> + use<'_> {
         let start = match pending.noted {
             Some(_) => self.events.len(),
@@ -327,7 +340,7 @@ impl Ring {
         noted.chain(self.events.range(start..))
     }
 
-    /// A watcher has its events up to this revision, which is not after the head.
+    /// Records that a watcher has received its events up to the revision `through`, which must not be after the head.
     pub(super) fn mark_delivered(&mut self, (number, id): WatcherId, through: u64) {
         let Some(stream) = self.streams.get_mut(&number) else {
             return;

@@ -1,11 +1,12 @@
-//! Lets many callers share a read, but only one that was sent after they came.
+//! Lets concurrent callers share one read. A caller only gets the result of a read that started after the caller
+//! arrived, so the result is as fresh as that of its own read would be.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::sync::Mutex;
 
 pub(super) struct SharedRead<T> {
     sent: AtomicU64,
-    /// The last answer, and how many reads were sent before its own.
+    /// The latest result, and the number of reads that were started before the read that produced it.
     last: Mutex<Option<(T, u64)>>,
 }
 
@@ -17,7 +18,8 @@ impl<T: Copy> SharedRead<T> {
         }
     }
 
-    /// `read` must do nothing before it is polled.
+    /// Returns a shared result if there is a fresh one, and otherwise runs `read`. `read` must do nothing before it is
+    /// polled.
     pub(super) async fn get(&self, read: impl Future<Output = T>) -> T {
         let too_early = self.sent.load(SeqCst);
         let mut last = self.last.lock().await;

@@ -1,7 +1,12 @@
-//! One stream of a client, with its watchers.
+//! Serves one watch stream of an etcd client. Creates and cancels the stream's watchers, and sends their events and
+//! progress notifications.
 //!
-//! Clients resume after the revision of an empty response. So one is sent only while its watchers are owed nothing, and
-//! by the same task as their events.
+//! Events come from the *ring*, the shared buffer of recent events, or from the store (the `kv` keyspace) if a watcher
+//! is further behind.
+//!
+//! A progress notification is a response without events. A client that reconnects resumes after the revision in that
+//! notification, and would miss any earlier event that it has not received. So a notification is sent only while its
+//! watchers have no pending events, and by the same task that sends their events.
 
 use super::event::Event;
 use super::hub::{Hub, RETRY};
@@ -26,10 +31,10 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-/// The id in a response that is for no single watcher.
+/// The watch id in a response that does not belong to a single watcher.
 const NO_WATCHER: i64 = -1;
 
-/// Requests that share one look at the store.
+/// The maximum number of requests that share one query for the store's status.
 const REQUESTS_AT_ONCE: usize = 256;
 
 pub(in crate::etcd) async fn serve(
@@ -61,25 +66,28 @@ pub(in crate::etcd) async fn serve(
 struct Stream<'a> {
     store: &'a Store,
     caller: Caller<'a>,
-    /// The caller by name, once that is known. Watchers outlast a token.
+    /// The caller's user name, once it is known. Rights are rechecked by name, because watchers outlive the caller's
+    /// token.
     user: Option<Credential>,
-    /// The epoch of rights in which all watchers were allowed.
+    /// The store's rights epoch for which all watchers were last checked. The epoch changes when a user may have lost a
+    /// right.
     rights_epoch: u64,
-    /// The changes of rights that the stream has followed.
+    /// The value of `Store::rights_changes` that this stream has last handled.
     rights_changes: u64,
     hub: &'a Hub,
     writer: &'a mut ResponseWriter,
-    /// Whether more requests may come. The watchers of a client that has no more to say live on.
+    /// Whether the client may send more requests. The watchers continue after the client has finished sending.
     is_open: bool,
     number: u64,
     next_id: i64,
     last_served: i64,
-    /// The newest revision that this stream knows the store to have. Progress waits until the ring has it, too.
+    /// The newest revision that this stream knows the store to have. Periodic progress notifications wait until the
+    /// ring has reached it.
     revision: u64,
-    /// The revisions that the oldest and the newest unanswered request for progress must reach. A new request must not
-    /// put off the answer to an old one.
+    /// The revisions that the ring must reach before the oldest and the newest unanswered progress request are
+    /// answered. Both are kept, so that a new request does not delay the response to an old one.
     progress_wanted: VecDeque<u64>,
-    /// The watchers that have got events since the last periodic progress.
+    /// The watchers that have received events since the last periodic progress notification.
     busy: BTreeSet<i64>,
 }
 
@@ -127,7 +135,8 @@ impl Stream<'_> {
         let (hub, store) = (self.hub, self.store);
         let now = match &requests[..] {
             [] => return Ok(()),
-            // etcd's client resumes its watchers one by one. So the history is read during the look, not after it.
+            // etcd's client resumes its watchers one at a time. To save a round trip for each, read the history
+            // concurrently with the store's status.
             [
                 WatchRequest {
                     create_request: Some(create),
@@ -160,7 +169,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Asks how the store stands, and cancels the watchers that have lost their right.
+    /// Reads the store's current status, and cancels the watchers whose user has lost the right to read their keys.
     async fn refresh_situation(&mut self) -> Result<Situation> {
         self.writer.flush().await?;
         let now = self.hub.read_situation(self.store).await;
@@ -194,7 +203,8 @@ impl Stream<'_> {
             let mut response = self.response(id, self.revision);
             response.cancel_reason.clone_from(&reason);
             self.cancel(id, response).await?;
-            // Some clients of JSON overlook a cancellation, and would wait for ever.
+            // Some JSON clients ignore a cancellation and would wait forever, so end the stream if it has nothing left
+            // to do.
             if !self.is_open && self.hub.ring().watchers(self.number).next().is_none() {
                 return Err(Failure::new(Code::PermissionDenied, reason));
             }
@@ -203,7 +213,7 @@ impl Stream<'_> {
     }
 
     async fn create(&mut self, mut request: WatchCreateRequest, now: Situation) -> Result<()> {
-        // Copies, so that a watcher does not keep the whole message alive.
+        // Copy the keys, so that the watcher does not keep the whole request message in memory.
         request.key = Bytes::copy_from_slice(if request.key.is_empty() {
             &[0]
         } else {
@@ -251,7 +261,7 @@ impl Stream<'_> {
         }
     }
 
-    /// Returns the id, or why there is no such watcher.
+    /// Validates a watcher, and adds it to the ring. Returns its id, or the reason why it was refused.
     fn add(&mut self, watcher: Watcher, revision: u64) -> std::result::Result<i64, String> {
         let (request, mut ring) = (&watcher.request, self.hub.ring());
         if request.start_revision < 0 {
@@ -301,7 +311,7 @@ impl Stream<'_> {
         self.cancel(id, response).await
     }
 
-    /// Serves one watcher, and returns whether any was owed something.
+    /// Serves the next watcher that has pending events. Returns `false` if there is none.
     async fn serve_next(&mut self) -> Result<bool> {
         let (hub, mut reservation) = (self.hub, self.hub.pool.reserve_copies(EVENT_COPIES));
         loop {
@@ -338,7 +348,7 @@ impl Stream<'_> {
         }
     }
 
-    /// Serves a watcher from the store.
+    /// Reads a watcher's events from the store's history, starting at revision `from`, and sends them.
     async fn fetch(
         &mut self,
         id: i64,
@@ -411,7 +421,8 @@ impl Stream<'_> {
         self.writer.queue(response).await
     }
 
-    /// Answers a request for progress. A stream with a watcher that starts in the future gets none, as from etcd.
+    /// Answers the progress requests whose revisions the ring has reached. As in etcd, there is no response if a
+    /// watcher of the stream starts at a future revision.
     async fn send_progress(&mut self) -> Result<()> {
         let head = {
             let ring = self.hub.ring();

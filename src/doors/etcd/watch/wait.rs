@@ -1,4 +1,5 @@
-//! Lets the door itself wait for a change.
+//! Lets the etcd proxy itself wait for a change of keys, which locks and elections need. It registers internal watchers
+//! in the *ring*, the buffer of recent events that also serves the clients' watches.
 
 use super::hub::Hub;
 use super::pull::{PullResult, pull};
@@ -12,7 +13,7 @@ use margay_resources::kv::Keys;
 use margay_resources::kv::{Changes, Position};
 use tokio::task::consume_budget;
 
-/// A stream of the ring, until this is dropped.
+/// Removes a stream and its watchers from the ring when dropped.
 struct StreamGuard<'a>(&'a Hub, u64);
 
 impl Drop for StreamGuard<'_> {
@@ -21,8 +22,8 @@ impl Drop for StreamGuard<'_> {
     }
 }
 
-/// Waits until one of these ranges changes after a revision. Returns a later revision, before which that range is as it
-/// was. If the store cannot tell, it may return without a change.
+/// Waits until one of the `ranges` changes after the revision `after`. Returns a revision greater than `after`, before
+/// which that range was unchanged. May return without a change if the history cannot be read.
 pub(in crate::etcd) async fn next_change(
     store: &Store,
     hub: &Hub,
@@ -47,7 +48,7 @@ pub(in crate::etcd) async fn next_change(
         }
     }
     hub.wake();
-    // The events are dropped at once, so they need no room.
+    // The events are dropped immediately, so they need not count against the memory budget.
     let mut reservation = MemoryPool::new(usize::MAX).reserve();
     loop {
         let due = hub.ring().take_due(number, 0, &mut reservation);

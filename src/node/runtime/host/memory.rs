@@ -5,8 +5,8 @@
 //! allocator's own count of bytes, plus the overhead (all other resident memory) that was measured when that count was
 //! highest.
 //!
-//! The gaps may not suit future allocations. The estimate is therefore kept within a small share of the limit below the
-//! resident size.
+//! The gaps may not suit future allocations, so they count as free only up to a small share of the limit (see
+//! `GAPS_DIVISOR`).
 
 pub(super) mod usable;
 
@@ -24,8 +24,8 @@ const GAPS_DIVISOR: u64 = 25;
 /// margins. This is the allowance for each thread, and `MAPPED_BYTES` is the allowance for the process.
 const MAPPED_BYTES_PER_THREAD: u64 = 2 << 20;
 const MAPPED_BYTES: u64 = 16 << 20;
-/// The allocator rounds sizes up, so for some sizes a part of its mapped memory is never touched. A resource limit is
-/// reduced by one part in this many to allow for that.
+/// The allocator rounds sizes up, so for some sizes a part of its mapped memory is never touched. To allow for that,
+/// `1 / ROUNDING_DIVISOR` of a resource limit is treated as unusable.
 const ROUNDING_DIVISOR: u64 = 4;
 /// The assumed maximum growth rate of a node. The next sample is due when the usage could reach 90% of the limit at
 /// this rate.

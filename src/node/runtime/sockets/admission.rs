@@ -10,7 +10,7 @@
 //! ```
 //!
 //! If all slots are taken, a new connection evicts the oldest connection that has sent no hello or is already closing.
-//! Otherwise, unknown hosts that connect and send nothing could lock peers out.
+//! Without this eviction, unknown hosts that connect and send nothing could lock peers out.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};

@@ -88,8 +88,10 @@ impl Network {
         }
     }
 
-    /// Reports the end of a connection to the shard and to the code that redials other nodes, as far as they know the
-    /// connection. Moves it to `Closing` unless it is `Closed`, so a repeated call reports nothing.
+    /// Reports the end of a connection. The shard is notified if the connection was established. `links`, which redials
+    /// other nodes, is notified if the connection was dialed or belonged to another node.
+    ///
+    /// Moves the connection to `Closing` unless it is `Closed`, so a repeated call reports nothing.
     pub(crate) fn notify_closed<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
         let Some(connection) = self.connections.find_mut(key) else {
             return;

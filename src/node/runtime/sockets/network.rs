@@ -39,7 +39,7 @@ use std::rc::Rc;
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(test, derive(Default))]
 pub(crate) struct NetworkLimits {
-    /// The maximum number of clients, including operators.
+    /// The maximum number of clients. Operators count as clients, but may exceed this limit by `OPERATORS_RESERVED`.
     pub(crate) clients_max: usize,
     /// The time allowed for connecting and exchanging hellos, and for a graceful close.
     pub(crate) handshake_timeout_ns: u64,

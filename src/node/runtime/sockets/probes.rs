@@ -2,11 +2,12 @@
 //! address.
 //!
 //! Probes keep processes out of the cluster that must not take part, such as one that runs on a copy of a node's data
-//! directory. The *table of nodes*, the cluster's list of members and addresses, is the authority. Three kinds of
-//! address are probed:
+//! directory. The real node is the process that answers at the node's address in the *table of nodes*, the cluster's
+//! list of members and addresses. Three kinds of address are probed:
 //!
 //! * **This node's own address.** If this process answers, the address is not probed again. If another process answers
-//!   as this node, this process exits. Otherwise the probe is repeated later, because the port may be forwarded.
+//!   as this node, this process exits. Otherwise the node's first shard repeats the probe later, because the port may
+//!   be forwarded.
 //! * **A given-up node**, which a forced recovery has excluded from the cluster. If that node answers, it is normally
 //!   sent the table of nodes, which makes it exit.
 //! * **A contested node**, in whose name two processes connect. The shard keeps the process that answers at the node's

@@ -22,7 +22,8 @@
 //! * The state depends only on the applied entries. Two hosts that have applied the same entries are equal, even if one
 //!   of them was restored from a checkpoint in between.
 //! * A session's commands are executed in the order of their sequence numbers, and none is executed twice.
-//! * If the machine panics while it applies an entry, the host drops the machine and applies nothing more.
+//! * If the machine panics while it applies an entry, the host drops the machine and applies nothing more. This needs
+//!   the feature `std`, without which the panic is not caught.
 //!
 //! All replicas must compute the same results, so this crate is `no_std`: code that uses a clock, a thread, a socket or
 //! the order of a hash map does not compile here. The feature `std` adds `guard::catch`, which catches panics, and the

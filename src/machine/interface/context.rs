@@ -49,6 +49,45 @@ pub enum SessionChange {
 
 /// Gives the state machine `M` access to time, sessions, events, timers and random numbers in `apply`, `on_session` and
 /// `on_timer`. Queries get no context, so they can neither publish events nor set timers.
+///
+/// # Examples
+///
+/// This machine sets a timer for a command, and publishes an event to the command's session when the timer fires:
+///
+/// ```
+/// # use margay_machine::{Apply, Commit, Context, Machine, SessionId, TimerKey, operations, testing};
+/// # use serde::{Deserialize, Serialize};
+/// # use std::time::Duration;
+/// # #[derive(Serialize, Deserialize)]
+/// # pub struct Remind { seconds: u64 }
+/// # #[derive(Debug, PartialEq, Serialize, Deserialize)]
+/// # pub struct Due;
+/// # pub struct Reminders;
+/// # operations! { Reminders { command 1 Remind; stateless } }
+/// impl Apply<Remind> for Reminders {
+///     type Output = bool; // whether the timer is set
+///     fn apply(&mut self, commit: Commit<Remind>, context: &mut Context<Self>) -> bool {
+///         let Some(session) = commit.session else { return false };
+///         let after = Duration::from_secs(commit.command.seconds);
+///         context.schedule((0, session.number()), after, None).is_ok()
+///     }
+/// }
+/// impl Machine for Reminders {
+///     type Event = Due;
+/// #     type Options = ();
+/// #     fn new(_: ()) -> Self { Self }
+///     fn on_timer(&mut self, (_, session): TimerKey, context: &mut Context<Self>) {
+///         let _ = context.publish(SessionId::new(session), &Due); // fails if the session has ended
+///     }
+///     // ...
+/// }
+///
+/// let mut host = testing::Host::<Reminders>::new();
+/// let session = host.open();
+/// assert!(host.call(session, &Remind { seconds: 2 }));
+/// host.pass(Duration::from_secs(2));
+/// assert_eq!(host.events(session), [Due]);
+/// ```
 pub struct Context<'a, M> {
     pub(crate) scope: CallbackScope<'a>,
     machine: PhantomData<fn(&M)>,

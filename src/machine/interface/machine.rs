@@ -252,6 +252,37 @@ impl<M: Machine> Context<'_, M> {
 
 /// Implements the command `C` for a machine. The command's log entry can be deleted once a checkpoint contains its
 /// effect.
+///
+/// # Examples
+///
+/// ```
+/// # use margay_machine::{Apply, Commit, Context, Machine, Never, Residual, operations, testing};
+/// # use serde::{Deserialize, Serialize};
+/// # impl Machine for Tickets { type Options = (); type Event = Never; fn new(_: ()) -> Self { Self(100) } }
+/// # impl Residual for Tickets {
+/// #     type Frozen = u32;
+/// #     fn freeze(&self) -> u32 { self.0 }
+/// #     fn restore(_: (), left: u32) -> Self { Self(left) }
+/// # }
+/// #[derive(Serialize, Deserialize)]
+/// pub struct Buy(u32);
+///
+/// pub struct Tickets(u32); // starts with 100 tickets
+/// operations! { Tickets { command 1 Buy; residual } }
+///
+/// impl Apply<Buy> for Tickets {
+///     type Output = Option<u32>; // the remaining tickets, or `None` if there are too few
+///     fn apply(&mut self, commit: Commit<Buy>, _: &mut Context<Self>) -> Option<u32> {
+///         self.0 = self.0.checked_sub(commit.command.0)?;
+///         Some(self.0)
+///     }
+/// }
+///
+/// let mut host = testing::Host::<Tickets>::new();
+/// let session = host.open();
+/// assert_eq!(host.call(session, &Buy(70)), Some(30));
+/// assert_eq!(host.call(session, &Buy(70)), None);
+/// ```
 pub trait Apply<C>: Machine {
     /// The result for the client. If the client repeats the command, it gets the same result again. Errors of your
     /// application are results, too.
@@ -311,6 +342,36 @@ pub trait Apply<C>: Machine {
 ///     }
 /// }
 /// ```
+///
+/// # Examples
+///
+/// ```
+/// # use margay_machine::{ApplyKept, Commit, Context, Keep, Kept, Live, Machine, Never, operations, testing};
+/// # use serde::{Deserialize, Serialize};
+/// # impl Machine for Last { type Options = (); type Event = Never; fn new(_: ()) -> Self { Self(None) } }
+/// #[derive(Serialize, Deserialize)]
+/// pub struct Set(u64);
+///
+/// pub struct Last(Option<Kept<u64>>);
+/// operations! { Last { kept 1 Set; } }
+///
+/// impl ApplyKept<Set> for Last {
+///     type Output = ();
+///     fn apply(&mut self, commit: Commit<Set>, keep: Keep<'_>, _: &mut Context<Self>) {
+///         self.0 = Some(keep.with(commit.command.0)); // releases the entry of the previous value
+///     }
+///     fn reinstate(&mut self, live: Live<'_, Set>, keep: Keep<'_>) {
+///         self.0 = Some(keep.with(live.command.0));
+///     }
+/// }
+///
+/// let mut host = testing::Host::<Last>::new();
+/// let session = host.open();
+/// host.call(session, &Set(1));
+/// host.call(session, &Set(2));
+/// host.rebuild(); // calls `reinstate` for the second entry only
+/// assert_eq!(host.machine().0.as_deref(), Some(&2));
+/// ```
 pub trait ApplyKept<C>: Machine {
     /// See [`Apply::Output`].
     type Output: Encode;
@@ -345,6 +406,42 @@ pub trait ApplyKept<C>: Machine {
 }
 
 /// Implements the query `Q` for a machine. The answer can borrow from the state.
+///
+/// # Examples
+///
+/// ```
+/// # use margay_machine::{Answer, Apply, Commit, Context, Machine, Never, Residual, View, operations, testing};
+/// # use serde::{Deserialize, Serialize};
+/// # #[derive(Serialize, Deserialize)]
+/// # pub struct Push(String);
+/// # impl Machine for Names { type Options = (); type Event = Never; fn new(_: ()) -> Self { Self(Vec::new()) } }
+/// # impl Apply<Push> for Names {
+/// #     type Output = ();
+/// #     fn apply(&mut self, commit: Commit<Push>, _: &mut Context<Self>) { self.0.push(commit.command.0); }
+/// # }
+/// # impl Residual for Names {
+/// #     type Frozen = Vec<String>;
+/// #     fn freeze(&self) -> Vec<String> { self.0.clone() }
+/// #     fn restore(_: (), names: Vec<String>) -> Self { Self(names) }
+/// # }
+/// #[derive(Serialize, Deserialize)]
+/// pub struct Newest;
+///
+/// pub struct Names(Vec<String>);
+/// operations! { Names { command 1 Push; query 1 Newest; residual } }
+///
+/// impl Answer<Newest> for Names {
+///     type Output<'a> = Option<&'a str>;
+///     fn answer<'a>(&'a self, _: Newest, _: &View) -> Option<&'a str> {
+///         self.0.last().map(|name| name.as_str())
+///     }
+/// }
+///
+/// let mut host = testing::Host::<Names>::new();
+/// let session = host.open();
+/// host.call(session, &Push("Ada".to_owned()));
+/// host.query(session, &Newest, |name| assert_eq!(name, Some("Ada")));
+/// ```
 pub trait Answer<Q>: Machine {
     /// The answer for the client. If it is larger than 1 MiB, it is replaced by an error that says so: return large
     /// collections in pages.
@@ -355,6 +452,44 @@ pub trait Answer<Q>: Machine {
 }
 
 /// Saves and restores the *residual*, which is the state that a machine writes into a checkpoint (a snapshot).
+///
+/// # Examples
+///
+/// ```
+/// # use margay_machine::{Apply, Commit, Context, Machine, Never, Residual, operations, shared, testing};
+/// # use serde::{Deserialize, Serialize};
+/// # #[derive(Serialize, Deserialize)]
+/// # pub struct Put { key: u64, value: u64 }
+/// # impl Machine for Table {
+/// #     type Options = ();
+/// #     type Event = Never;
+/// #     fn new(_: ()) -> Self { Self(shared::Map::new()) }
+/// # }
+/// # impl Apply<Put> for Table {
+/// #     type Output = ();
+/// #     fn apply(&mut self, commit: Commit<Put>, _: &mut Context<Self>) {
+/// #         self.0.insert(commit.command.key, commit.command.value);
+/// #     }
+/// # }
+/// pub struct Table(shared::Map<u64, u64>);
+/// operations! { Table { command 1 Put; residual } }
+///
+/// impl Residual for Table {
+///     type Frozen = shared::Map<u64, u64>;
+///     fn freeze(&self) -> Self::Frozen {
+///         self.0.clone() // takes constant time
+///     }
+///     fn restore(_: (), map: Self::Frozen) -> Self {
+///         Self(map)
+///     }
+/// }
+///
+/// let mut host = testing::Host::<Table>::new();
+/// let session = host.open();
+/// host.call(session, &Put { key: 1, value: 7 });
+/// host.rebuild(); // freezes and restores the machine, as a restart does
+/// assert_eq!(host.machine().0.get(&1_u64), Some(&7));
+/// ```
 pub trait Residual: Machine {
     /// A snapshot of the state at one index. It is encoded later, possibly by another thread.
     type Frozen: Encode + DecodeOwned + Send + 'static;

@@ -152,6 +152,45 @@ impl fmt::Debug for Keep<'_> {
 /// fn frozen<T: Send>() {}
 /// frozen::<std::sync::Arc<margay_machine::Kept<u64>>>();
 /// ```
+///
+/// # Examples
+///
+/// ```
+/// # use margay_machine::{Apply, ApplyKept, Commit, Context, Keep, Kept, Live, Machine, Never};
+/// # use margay_machine::{operations, testing};
+/// # use serde::{Deserialize, Serialize};
+/// # #[derive(Serialize, Deserialize)]
+/// # pub struct Set(u64);
+/// # #[derive(Serialize, Deserialize)]
+/// # pub struct Clear;
+/// # operations! { Last { kept 1 Set; command 2 Clear; } }
+/// # impl Machine for Last { type Options = (); type Event = Never; fn new(_: ()) -> Self { Self(None) } }
+/// pub struct Last(Option<Kept<u64>>);
+///
+/// impl ApplyKept<Set> for Last {
+///     type Output = ();
+///     fn apply(&mut self, commit: Commit<Set>, keep: Keep<'_>, _: &mut Context<Self>) {
+///         self.0 = Some(keep.with(commit.command.0));
+///     }
+/// #     fn reinstate(&mut self, live: Live<'_, Set>, keep: Keep<'_>) {
+/// #         self.0 = Some(keep.with(live.command.0));
+/// #     }
+///     // ...
+/// }
+/// impl Apply<Clear> for Last {
+///     type Output = ();
+///     fn apply(&mut self, _: Commit<Clear>, _: &mut Context<Self>) {
+///         self.0 = None; // dropping the `Kept` releases its entry
+///     }
+/// }
+///
+/// let mut host = testing::Host::<Last>::new();
+/// let session = host.open();
+/// host.call(session, &Set(7));
+/// assert_eq!(host.live(), [host.index()]); // the entry of `Set` is kept
+/// host.call(session, &Clear);
+/// assert!(host.live().is_empty());
+/// ```
 pub struct Kept<T> {
     value: T,
     handle: Handle,

@@ -11,6 +11,38 @@ use core::ops::RangeBounds;
 ///
 /// When the state machine that owns the map is discarded, the values are dropped in small batches, so that the other
 /// groups on the same core are not held up.
+///
+/// # Examples
+///
+/// ```
+/// # use margay_machine::{ApplyKept, Commit, Context, Keep, Live, Machine, Never, kept, operations, testing};
+/// # use serde::{Deserialize, Serialize};
+/// # #[derive(Serialize, Deserialize)]
+/// # pub struct Put<'a> { key: u64, value: &'a str }
+/// # impl Machine for Cache {
+/// #     type Options = ();
+/// #     type Event = Never;
+/// #     fn new(_: ()) -> Self { Self(kept::Map::new()) }
+/// # }
+/// pub struct Cache(kept::Map<u64, String>);
+/// operations! { Cache { kept 1 Put<'_>; } }
+///
+/// impl ApplyKept<Put<'_>> for Cache {
+///     type Output = ();
+///     fn apply(&mut self, commit: Commit<Put<'_>>, keep: Keep<'_>, _: &mut Context<Self>) {
+///         self.0.insert(commit.command.key, keep.with(commit.command.value.to_owned()));
+///     }
+///     fn reinstate(&mut self, live: Live<'_, Put<'_>>, keep: Keep<'_>) {
+///         self.0.insert(live.command.key, keep.with(live.command.value.to_owned()));
+///     }
+/// }
+///
+/// let mut host = testing::Host::<Cache>::new();
+/// let session = host.open();
+/// host.call(session, &Put { key: 1, value: "old" });
+/// host.call(session, &Put { key: 1, value: "new" });
+/// assert_eq!(host.live(), [host.index()]); // only the second entry is still kept
+/// ```
 #[derive(Debug)]
 pub struct Map<K: 'static, V: 'static> {
     values: BTreeMap<K, Kept<V>>,

@@ -12,7 +12,8 @@
 //!   releases       parts kept ... | zero u64 | parts released ...         each is index << 16 | part, u64
 //! ```
 //!
-//! Each of the three lists is prefixed with its length in bytes, as a `u32`.
+//! Each of the three lists is prefixed with its length in bytes, as a `u32`. The *origin* identifies the entry itself,
+//! by its log time, its term and a hash of its command.
 
 use crate::results::code::Code;
 use crate::results::publications::Publications;

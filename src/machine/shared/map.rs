@@ -21,6 +21,21 @@ pub(super) const PREFETCHED_KEYS_MIN: usize = 32_768;
 /// Put values of more than a few hundred bytes into an `Arc`, because a change can copy up to 32 neighbouring entries.
 /// To serialize an `Arc`, enable serde's feature `rc` in your `Cargo.toml`:
 /// `serde = { version = "1", features = ["derive", "rc"] }`.
+///
+/// # Examples
+///
+/// ```
+/// use margay_machine::shared;
+///
+/// let mut stock: shared::Map<String, u32> = shared::Map::new();
+/// stock.insert("apples".to_owned(), 3);
+///
+/// let snapshot = stock.clone(); // shares all entries with `stock`
+/// stock.insert("apples".to_owned(), 2);
+///
+/// assert_eq!(stock.get("apples"), Some(&2));
+/// assert_eq!(snapshot.get("apples"), Some(&3));
+/// ```
 #[derive(Clone, Debug)]
 pub struct Map<K: Ord + Clone, V: Clone> {
     tree: Tree<K, V>,

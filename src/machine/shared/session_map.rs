@@ -12,8 +12,8 @@
 //! ```
 //!
 //! The first write to a shared chunk copies that chunk. Cloning a map of 200,000 sessions copies about six thousand
-//! pointers, which takes a tenth of a millisecond. A persistent tree would be cloned faster, but a lookup in a binary
-//! one costs a cache miss on each of 17 or more levels. A lookup here costs two short searches and three cache misses.
+//! pointers, which takes a tenth of a millisecond. In return, a lookup costs only two short searches and three cache
+//! misses. A persistent binary tree of that size would cost a cache miss on each of its 17 or more levels.
 
 use super::prefetch;
 use alloc::sync::Arc;

@@ -36,6 +36,45 @@ pub(super) const LOST_STATE: &str = "`freeze` or `restore` misses a field, `rein
 
 /// Runs the state machine `M` in a test, like a group with a single replica. Commands and session changes are applied
 /// at once, each as the next log entry.
+///
+/// # Examples
+///
+/// `Tickets` is a machine that starts with 100 tickets. It has the command `Buy` and the query `Left`.
+///
+/// ```
+/// # use margay_machine::{Answer, Apply, Commit, Context, Machine, Never, Residual, View, operations};
+/// # use serde::{Deserialize, Serialize};
+/// # #[derive(Serialize, Deserialize)]
+/// # pub struct Buy(u32);
+/// # #[derive(Serialize, Deserialize)]
+/// # pub struct Left;
+/// # pub struct Tickets(u32);
+/// # operations! { Tickets { command 1 Buy; query 1 Left; residual } }
+/// # impl Machine for Tickets { type Options = (); type Event = Never; fn new(_: ()) -> Self { Self(100) } }
+/// # impl Apply<Buy> for Tickets {
+/// #     type Output = Option<u32>;
+/// #     fn apply(&mut self, commit: Commit<Buy>, _: &mut Context<Self>) -> Option<u32> {
+/// #         self.0 = self.0.checked_sub(commit.command.0)?;
+/// #         Some(self.0)
+/// #     }
+/// # }
+/// # impl Answer<Left> for Tickets {
+/// #     type Output<'a> = u32;
+/// #     fn answer(&self, _: Left, _: &View) -> u32 { self.0 }
+/// # }
+/// # impl Residual for Tickets {
+/// #     type Frozen = u32;
+/// #     fn freeze(&self) -> u32 { self.0 }
+/// #     fn restore(_: (), left: u32) -> Self { Self(left) }
+/// # }
+/// use margay_machine::testing;
+///
+/// let mut host = testing::Host::<Tickets>::new();
+/// let session = host.open();
+/// assert_eq!(host.call(session, &Buy(70)), Some(30));
+/// host.rebuild(); // restores the machine from a checkpoint, as a restart does
+/// assert_eq!(host.query(session, &Left, |left| left), 30);
+/// ```
 pub struct Host<M> {
     registry: Registry,
     pub(super) host: crate::host::host::Host,

@@ -85,8 +85,9 @@ struct Run<M: Workload> {
     random: Random,
     /// A separate generator for queries, so that adding queries does not change the commands of a seed.
     query_random: Random,
-    /// A separate generator for changes of options, so that drawing options consumes no numbers from `random`.
+    /// A separate generator for changes of options, so that they do not consume numbers from `random`.
     options_random: Random,
+    /// A separate generator for the recoveries that begin eras, so that they do not consume numbers from `random`.
     era_random: Random,
     running: Host<M>,
     rebuilt: Host<M>,

@@ -1,8 +1,8 @@
 //! Defines `Core`, the interface through which an event loop reports events to its shard.
 //!
-//! A node runs one shard on each of its cores. The loop works in *turns*: it calls `begin_turn`, then reports the
-//! events in the order in which they happened, and then calls `end_turn`. After that, it submits the messages and disk
-//! writes that the shard has queued. No call may block, and calls never overlap.
+//! Each shard of a node has its own thread and event loop. The loop works in *turns*: it calls `begin_turn`, then
+//! reports the events in the order in which they happened, and then calls `end_turn`. After that, it submits the
+//! messages and disk writes that the shard has queued. No call may block, and calls never overlap.
 //!
 //! A *peer* is a shard of another node. A *hello* is the first message on a connection, and identifies its sender. A
 //! node is *blank* until it belongs to a cluster.
@@ -155,9 +155,11 @@ pub trait Core {
         0
     }
 
-    /// Returns whether the shard is ready to be dropped, either after `request_stop` or because it has failed.
+    /// Returns whether the shard is ready to be dropped, either after `request_stop` or because it has stopped by
+    /// itself.
     fn is_stopped(&self) -> bool;
 
-    /// Returns the code of the failure, if the shard has stopped because of one.
+    /// Returns the reason if the shard has stopped by itself, for example after a disk failure or because the node has
+    /// left its cluster.
     fn failure(&self) -> Option<Code>;
 }

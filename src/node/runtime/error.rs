@@ -102,7 +102,7 @@ pub enum RuntimeError {
     /// The kernel refused a thread, a ring or an eventfd. Its error says which limit was reached.
     #[error("cannot {what}: {source}")]
     Kernel {
-        /// What the server tried to do, such as `make a ring`.
+        /// What the server tried to do, such as `start the I/O driver`.
         what: &'static str,
         /// The kernel's reason.
         source: io::Error,

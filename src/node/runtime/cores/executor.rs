@@ -134,7 +134,8 @@ pub struct CoreEnvironment {
 /// How a server ended, if the runtime itself did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit {
-    /// The code of the failure if a shard has failed, or `None` if all shards stopped on request.
+    /// The reason if a shard stopped by itself, for example after a disk failure or because the node has left its
+    /// cluster. `None` if all shards stopped on request.
     pub failure: Option<Code>,
 }
 

@@ -1,19 +1,26 @@
-//! A seeded world that runs whole clusters without Linux.
+//! A deterministic simulator that runs whole Margay clusters in one thread, and checks their guarantees under faults.
+//!
+//! Bugs in a distributed system often depend on a rare order of events, which a test with real processes can hardly
+//! repeat. Here, the real engine and the real client protocol run on a virtual clock, network and disk instead of
+//! Linux. One *seed* determines all random choices of a run. The nodes, clients and network of a run are called its
+//! *world*.
 //!
 //! ```text
-//!   run          a world from a seed, its phases, and the report
+//!   run          builds a world from a seed, takes it through its phases, and reports the result
 //!    │
-//!   world        the state of the run, and its steps
+//!   world        holds the state of the run, and advances it from event to event
 //!    │
-//!    ├── plan         what the options and the seed decide before the run: keyspaces, rules
-//!    ├── checkers     the promises that every run must keep
-//!    ├── users        clients with the real protocol, and an operator
+//!    ├── plan         draws the keyspaces, the cluster version and the operator's jobs before the run
+//!    ├── checkers     verify the guarantees that every run must keep
+//!    ├── users        clients that speak the real protocol, and an operator
 //!    ├── node         real shards on a virtual disk, clock and network
-//!    ├── faults       what goes wrong, drawn per seed
+//!    ├── faults       draws what goes wrong, and when
 //!    └── network, disk, trace
 //! ```
 //!
-//! Each module imports only those below it.
+//! Invariants:
+//! * The same seed and options give the same run.
+//! * Each module imports only modules that are drawn below it.
 
 pub mod checkers;
 pub mod disk;

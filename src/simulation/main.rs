@@ -1,4 +1,11 @@
-//! Runs seeds of the simulator: `margay-simulation --seeds 1..1000`.
+//! The command line of the simulator. For example, `margay-simulation --seeds 1..1000` simulates one cluster for each
+//! of these seeds.
+//!
+//! The same seed and options give the same run. So for each run that fails, the program prints the end of its trace and
+//! a command that repeats it. It then continues with the next seed, and exits with a failure at the end.
+//!
+//! With the feature `mutants`, a run can enable a *mutant*: a deliberate bug in Margay that the simulator should
+//! detect.
 
 use clap::Parser;
 use margay_simulation::faults::trials::{Trial, Trials};
@@ -12,7 +19,7 @@ use margay_types::mutant::{self, Mutant};
 use std::io::Write;
 use std::process::ExitCode;
 
-/// Faster for the many short-lived allocations of whole clusters in memory.
+/// mimalloc is faster than the system's allocator for the many short-lived allocations of a simulated cluster.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -67,7 +74,8 @@ fn seeds_of(text: &str) -> Option<std::ops::Range<u64>> {
     }
 }
 
-/// The trials that every run has, and those that were named on the command line. `None` if a name is unknown.
+/// Returns the trials (optional faults and checkers) in `names`, together with those that every run has. Returns `None`
+/// if a name is unknown.
 fn trials_of(names: &[String]) -> Option<Trials> {
     let mut trials = Trials::always_on();
     for name in names {
@@ -144,7 +152,8 @@ fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// The report of a run that only counts, if one is asked for.
+/// Runs the measurement that `--shards` or `--groups` asks for, and returns its report. Returns `None` if neither
+/// option is given.
 fn count(arguments: &Arguments, seed: u64, trace: &Trace) -> Option<Result<String, String>> {
     Some(match arguments.shards {
         Some(most) => cores::table(seed, most, trace),
@@ -152,7 +161,8 @@ fn count(arguments: &Arguments, seed: u64, trace: &Trace) -> Option<Result<Strin
     })
 }
 
-/// Tries short runs before long ones, and more of them: a short run that detects the mutant makes a faster test.
+/// Searches the seeds for a run that detects each selected mutant, and prints one line per mutant. Short runs are tried
+/// first, and with more seeds than long runs, because a short run makes a faster test.
 #[cfg(feature = "mutants")]
 fn find(arguments: &Arguments, seeds: &std::ops::Range<u64>) -> ExitCode {
     const SHORT_MS: u64 = 2_000;

@@ -1,47 +1,51 @@
-//! A virtual network: connections between places. Their bytes may be late, held up, split, damaged or lost.
+//! A virtual network between the simulated nodes, clients and operator. It can delay, block, split, corrupt and lose
+//! their traffic.
+//!
+//! Each participant has a number, its *slot*. A *path* leads from one slot to another, and a fault can *cut* it. A
+//! connection joins two slots, and has a queue of packets for each direction:
 //!
 //! ```text
-//!   place a ──way 0──> [ parcel | parcel | end ] ──> place b
-//!           <──way 1── [ parcel ]                <──
+//!   slot a ──direction 0──> [ packet | packet | End ] ──> slot b
+//!          <──direction 1── [ packet ]                <──
 //! ```
 //!
-//! A *stream* keeps its parcels in order, whatever their delays, and waits while its path is cut, as TCP does. A
-//! *datagram* connection may lose, double and reorder parcels. This is harsher than production, where peers use TCP. A
-//! sender never learns what arrived.
+//! A *stream* connection behaves like TCP: it keeps its packets in order despite their different delays, and holds them
+//! back while the path is cut. A *datagram* connection may lose, duplicate and reorder packets. That is harsher than
+//! production, where nodes use TCP. A sender gets no acknowledgements.
 //!
 //! Invariants:
-//! * Nothing arrives on a path while it is cut.
-//! * Nothing arrives on a way after its end, and only the end after bytes that were cut short.
+//! * Nothing arrives over a path while it is cut.
+//! * Nothing arrives in a direction after its `End`, and only the `End` arrives after a packet that was truncated.
 
 use margay_types::Random;
 use margay_wire::hello::MAGIC;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of a node, a client or the operator.
+/// The address of a node, a client or an operator in the virtual network.
 pub type NetworkSlot = usize;
 
 /// Identifies a connection. Numbers are never reused.
 pub type ConnectionNumber = u64;
 
-/// What may happen to the parcels of a connection.
+/// The delivery guarantees of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// They arrive complete and in order.
+    /// Packets arrive completely and in order, as with TCP.
     Stream,
-    /// They may be lost, doubled or reordered, by the rates of the world.
+    /// Packets may be lost, duplicated or reordered, at the rates in `NetworkOptions`.
     Datagram,
 }
 
-/// The delays and loss rates of a world, drawn per seed.
+/// The delays and loss rates of the virtual network. Each run draws them from its seed.
 #[derive(Clone, Copy, Debug)]
 pub struct NetworkOptions {
-    /// Shortest delay of a parcel.
+    /// The shortest delay of a packet.
     pub delay_ns_min: u64,
-    /// Longest delay of a parcel that is not late.
+    /// The longest ordinary delay of a packet.
     pub delay_ns_max: u64,
-    /// How many of 1000 parcels are late, by up to `late_ns`.
+    /// How many of 1000 packets are late, which adds up to `late_ns` to their ordinary delay.
     pub late_permille: u64,
-    /// Longest additional delay of a late parcel.
+    /// The longest additional delay of a late packet.
     pub late_ns: u64,
     /// How many of 1000 datagrams are lost.
     pub loss_permille: u64,
@@ -49,25 +53,25 @@ pub struct NetworkOptions {
     pub double_permille: u64,
 }
 
-/// What one side of a connection receives.
+/// A unit of delivery that one side of a connection receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet {
     /// The other side accepted the connection.
     Connected,
     /// A piece of a stream, or one datagram.
     Bytes(Vec<u8>),
-    /// The connection ended. Nothing follows.
+    /// The connection has ended. No more packets follow.
     End,
 }
 
-/// A parcel that arrives now.
+/// A packet that has reached its receiver.
 #[derive(Debug)]
 pub struct Arrival {
-    /// The connection that it arrives on.
+    /// The connection on which the packet arrived.
     pub connection: ConnectionNumber,
-    /// The place that receives it.
+    /// The receiver of the packet.
     pub at: NetworkSlot,
-    /// What arrives there.
+    /// The packet that arrived.
     pub packet: Packet,
 }
 
@@ -76,12 +80,13 @@ pub struct Arrival {
 struct Direction {
     packets: Vec<(u64, Packet)>,
     newest_ns: u64,
-    /// The earliest time for the next parcel: datagrams do not overtake what was sent in order before them.
+    /// The earliest arrival time for the next datagram. Datagrams must not overtake a packet that `send_in_order` sent
+    /// before them.
     floor_ns: u64,
     is_ended: bool,
 }
 
-/// The two ends of a connection, and the parcels between them.
+/// The two ends of a connection, and the packets in flight between them.
 #[derive(Debug)]
 struct Connection {
     transport: Transport,
@@ -89,7 +94,7 @@ struct Connection {
     directions: [Direction; 2],
 }
 
-/// All connections, and the state of all paths.
+/// A virtual network: all connections with their packets in flight, and the paths that are cut or blocked.
 #[derive(Debug)]
 pub struct Network {
     options: NetworkOptions,
@@ -99,22 +104,22 @@ pub struct Network {
     wakes: BTreeSet<(u64, ConnectionNumber, usize)>,
     cuts: BTreeSet<(NetworkSlot, NetworkSlot)>,
     clogs: BTreeMap<(NetworkSlot, NetworkSlot), u64>,
-    /// Bits flip between the places below this one. 0 while none do.
+    /// Bits flip on the connections whose two slots are both below this number. Zero disables bit flips.
     flips_below: NetworkSlot,
     flip_count: u64,
 }
 
-/// How long a parcel on a cut path waits until the path is checked again.
+/// How long a packet on a cut path waits before the path is checked again.
 const CUT_RECHECK_NS: u64 = 3_000_000;
 
-/// The place of the flags in the header of a frame.
+/// The offset of the flags in the header of a frame. The lowest flag says that the frame has a checksum.
 const FLAGS_AT: usize = 6;
 
-/// While bits flip, one send in so many has one flipped.
+/// While bit flips are enabled, one in this many sends is corrupted.
 const SENDS_PER_FLIP: u64 = 50;
 
 impl Network {
-    /// A network without connections.
+    /// Creates a network without connections.
     #[must_use]
     pub fn new(options: NetworkOptions, seed: u64) -> Self {
         Self {
@@ -130,25 +135,26 @@ impl Network {
         }
     }
 
-    /// Replaces the rates, when the world heals.
+    /// Replaces the delays and loss rates, for example when a run stops injecting faults.
     pub fn set_options(&mut self, options: NetworkOptions) {
         self.options = options;
     }
 
-    /// From now on, bits flip between the places below this one. 0 ends that.
+    /// Enables random bit flips on the connections whose two slots are both below `slot`. Zero disables them.
     pub fn flip_bits_below(&mut self, slot: NetworkSlot) {
         self.flips_below = slot;
     }
 
-    /// How many bits have flipped.
+    /// Returns the number of bits that the network has flipped.
     pub fn flip_count(&self) -> u64 {
         self.flip_count
     }
 
-    /// A copy of bytes with one bit flipped, if that is their fate.
+    /// Decides at random whether to corrupt `bytes`. If so, returns a copy in which one bit is flipped.
     fn flipped(&mut self, number: ConnectionNumber, bytes: &[u8]) -> Option<Vec<u8>> {
         let slots = self.connections.get(&number)?.slots;
-        // Some clients take their node for an older one, and send no checksums.
+        // Only hellos and frames with a checksum are corrupted. Some clients send no checksums, because they treat
+        // their node as an older release.
         let has_checksum =
             bytes.starts_with(&MAGIC) || bytes.get(FLAGS_AT).is_some_and(|it| it & 1 == 1);
         let is_exposed = slots.iter().all(|it| *it < self.flips_below) && has_checksum;
@@ -161,7 +167,7 @@ impl Network {
         Some(bytes)
     }
 
-    /// Opens a connection from `from` (end 0) to `to` (end 1).
+    /// Opens a connection from `from` to `to`, and returns its number.
     pub fn open(
         &mut self,
         transport: Transport,
@@ -179,28 +185,28 @@ impl Network {
         number
     }
 
-    /// Cuts the path from one place to the other, in this direction only.
+    /// Cuts the path from `from` to `to`, in this direction only.
     pub fn cut(&mut self, from: NetworkSlot, to: NetworkSlot) {
         self.cuts.insert((from, to));
     }
 
-    /// Opens the path again.
+    /// Restores the path from `from` to `to` after a cut.
     pub fn heal(&mut self, from: NetworkSlot, to: NetworkSlot) {
         self.cuts.remove(&(from, to));
     }
 
-    /// Opens all paths, and ends all delays on them.
+    /// Restores all paths that were cut or clogged.
     pub fn heal_all(&mut self) {
         self.cuts.clear();
         self.clogs.clear();
     }
 
-    /// Holds up everything on the path until this time.
+    /// Holds back all packets from `from` to `to` until the time `until_ns`.
     pub fn clog(&mut self, from: NetworkSlot, to: NetworkSlot, until_ns: u64) {
         self.clogs.insert((from, to), until_ns);
     }
 
-    /// The connections between two places.
+    /// Returns the connections between two slots, whichever side opened them.
     #[must_use]
     pub fn between(&self, one: NetworkSlot, other: NetworkSlot) -> Vec<ConnectionNumber> {
         let joins = |connection: &Connection| {
@@ -213,7 +219,7 @@ impl Network {
         found.map(|(number, _)| *number).collect()
     }
 
-    /// How many bytes `from` has sent on a connection that have not arrived yet.
+    /// Returns the number of bytes that `from` has sent on a connection and that are still in flight.
     #[must_use]
     pub fn backlog_bytes(&self, number: ConnectionNumber, from: NetworkSlot) -> u64 {
         let Some(connection) = self.connections.get(&number) else {
@@ -227,7 +233,8 @@ impl Network {
         sizes.sum()
     }
 
-    /// Sends bytes. A stream may split them into random pieces.
+    /// Sends bytes from `from` to the other side of a connection. A stream may split them into random pieces. Does
+    /// nothing if the connection no longer exists.
     pub fn send(&mut self, now_ns: u64, number: ConnectionNumber, from: NetworkSlot, bytes: &[u8]) {
         let Some(transport) = self
             .connections
@@ -293,7 +300,8 @@ impl Network {
         self.wakes.insert((due_ns, number, at));
     }
 
-    /// Sends a parcel in order, after everything that was sent before: a piece of a stream, a hello, or an end.
+    /// Sends a packet that arrives after all earlier packets of its direction, even on a datagram connection. Used for
+    /// the pieces of a stream, for the handshake, and for the end of a connection.
     pub fn send_in_order(
         &mut self,
         now_ns: u64,
@@ -318,8 +326,8 @@ impl Network {
         self.wakes.insert((due_ns, number, at));
     }
 
-    /// Closes one side. The other side receives what `mode` allows of the bytes under way, then the end. The closed
-    /// side receives nothing more.
+    /// Closes the side `by` of a connection, which then receives nothing more. The other side receives all or some of
+    /// the bytes in flight, depending on `mode`, and then `Packet::End`.
     pub fn close(
         &mut self,
         now_ns: u64,
@@ -341,7 +349,8 @@ impl Network {
             packets.truncate(usize::try_from(kept).unwrap_or(0));
             let latest_ns = packets.iter().map(|(due_ns, _)| *due_ns).max();
             if let Some((due_ns, Packet::Bytes(bytes))) = packets.last_mut() {
-                // A torn datagram must not overtake: the next one would be read as its rest.
+                // A truncated datagram must arrive last. Otherwise, the receiver would read the next datagram as its
+                // continuation.
                 *due_ns = latest_ns.unwrap_or(*due_ns);
                 let kept = self.random.below(bytes.len() as u64 + 1);
                 bytes.truncate(usize::try_from(kept).unwrap_or(0));
@@ -358,7 +367,7 @@ impl Network {
         self.send_in_order(now_ns, number, by, Packet::End);
     }
 
-    /// Breaks a connection in the middle. Both sides lose some of the bytes under way, then receive the end.
+    /// Breaks a connection. Each side may lose some of the packets in flight, and then receives `Packet::End`.
     pub fn break_off(&mut self, now_ns: u64, number: ConnectionNumber) {
         let Some(connection) = self.connections.get_mut(&number) else {
             return;
@@ -375,13 +384,13 @@ impl Network {
         self.send_in_order(now_ns, number, to, Packet::End);
     }
 
-    /// When the next parcel may arrive.
+    /// Returns the earliest time at which a packet may arrive, or `None` if no delivery is scheduled.
     #[must_use]
     pub fn next_event_ns(&self) -> Option<u64> {
         self.wakes.first().map(|(due_ns, _, _)| *due_ns)
     }
 
-    /// Takes the parcels that arrive now.
+    /// Removes and returns the packets that have arrived by `now_ns`.
     #[must_use]
     pub fn take_arrivals(&mut self, now_ns: u64) -> Vec<Arrival> {
         let mut arrivals = Vec::new();
@@ -433,7 +442,7 @@ impl Network {
             .into_iter()
             .partition(|(due, _)| *due <= now_ns);
         direction.packets = rest;
-        // The sort is stable, so it keeps the order of a stream's parcels.
+        // The sort is stable, so it keeps the order of a stream's packets.
         due.sort_by_key(|(due_ns, _)| *due_ns);
         if let Some(next_ns) = direction.packets.iter().map(|(due, _)| *due).min() {
             self.wakes.insert((next_ns, number, at));
@@ -455,12 +464,12 @@ impl Network {
     }
 }
 
-/// What happens to bytes under way when their sender closes the connection.
+/// Says how many of the bytes in flight still arrive when their sender closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CloseMode {
-    /// All of them arrive.
+    /// All bytes in flight arrive.
     AllBytes,
-    /// They arrive up to a random byte.
+    /// Only a prefix of random length arrives, as after a crash of the sender.
     SomeBytes,
 }
 
@@ -468,7 +477,7 @@ fn direction_from(connection: &Connection, from: NetworkSlot) -> usize {
     usize::from(connection.slots[0] != from)
 }
 
-/// A random number in `[min, max]`.
+/// Returns a random number from `min` to `max`, both included.
 pub(crate) fn between(random: &mut Random, min: u64, max: u64) -> u64 {
     min + random.below(max.saturating_sub(min) + 1)
 }

@@ -1,11 +1,14 @@
-//! The trace of a run: its last events with their virtual time, and a fingerprint of all events.
+//! Records the events of a simulated run as lines of text, each with its virtual time.
+//!
+//! The most recent lines are kept, to be shown after a failure. A hash of all lines, the *fingerprint*, shows whether
+//! two runs were the same.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// How many lines are kept.
+/// The number of recent lines that are kept.
 const LINES_MAX: usize = 400;
 
 /// Whether lines are printed during the run.
@@ -25,12 +28,12 @@ struct TraceState {
     fingerprint: u64,
 }
 
-/// A handle of the trace. All parts of a world share one trace.
+/// A handle to the trace of a simulated run. Clones append to the same trace, so all parts of a run share one.
 #[derive(Clone, Debug)]
 pub struct Trace(Rc<RefCell<TraceState>>);
 
 impl Trace {
-    /// A trace without lines.
+    /// Creates an empty trace.
     #[must_use]
     pub fn new(verbosity: Verbosity) -> Self {
         Self(Rc::new(RefCell::new(TraceState {
@@ -40,7 +43,7 @@ impl Trace {
         })))
     }
 
-    /// Adds a line for an event, with its virtual time.
+    /// Appends a line that describes an event at the virtual time `now_ns`.
     pub fn note(&self, now_ns: u64, what: &str) {
         let line = format!("{:>12.3} ms  {what}", milliseconds(now_ns));
         let mut state = self.0.borrow_mut();
@@ -54,7 +57,7 @@ impl Trace {
         }
     }
 
-    /// The last lines, up to `count`, oldest first.
+    /// Returns up to `count` of the most recent lines, oldest first.
     #[must_use]
     pub fn last_lines(&self, count: usize) -> Vec<String> {
         let state = self.0.borrow();
@@ -62,7 +65,7 @@ impl Trace {
         state.lines.iter().skip(skipped).cloned().collect()
     }
 
-    /// The hash of all lines. Equal traces have equal fingerprints.
+    /// Returns the hash of all lines, including those that are no longer kept. Equal traces have equal fingerprints.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         self.0.borrow().fingerprint

@@ -1,12 +1,18 @@
-//! Checks that logs match, that committed entries stay, and that machines agree.
+//! Checks Raft's safety properties on the simulated replicas: logs match, committed entries are never replaced, and
+//! state machines agree.
 //!
-//! * An entry is named by its index and term. All logs that hold it hold the same bytes.
-//! * Each index has one committed entry. It stays the same on every replica and in every life.
-//! * At the same index, all machines have the same effect chain.
-//! * A leader moves its commit index only to entries of its own term, or to entries that every member has (thesis
-//!   3.6.2).
+//! The checker looks at a node's replicas after each turn (one round of the node's work), and compares them with
+//! everything that it has seen of their groups before:
 //!
-//! Replicas are checked after each of their turns.
+//! * An index and a term identify an entry. All logs that contain the entry have the same bytes for it.
+//! * Each index has one committed entry, which is the same on every replica and after every restart.
+//! * At the same index, all machines have the same *effect chain*, which is a running hash of a machine's outputs,
+//!   events and timer changes.
+//! * A leader advances its commit index only to an entry of its own term, or to an entry that every member has (section
+//!   3.6.2 of the Raft thesis).
+//!
+//! Some runs contain a machine with a deliberate bug, called a *mistake* (see `faults::faulty_machine`). Such a machine
+//! is allowed to stop or to differ from the others, as far as its mistake explains that.
 
 use crate::checkers::kept_entries::KeptStates;
 use crate::faults::faulty_machine::{Mistake, MistakePlan, PLANNED_PANIC};
@@ -19,40 +25,44 @@ use margay_raft::{Configuration, EntryKind, Member};
 use margay_types::{GroupId, Index, LogTime, NodeId, ReplicaNumber, Rules, SessionId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most requests that may wait for one group.
+/// The largest number of requests that may wait at one replica.
 const WAITERS_MAX: usize = 2 * 16_384;
 
-/// An entry as a log holds it.
+/// The contents of a log entry that the checker has seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownEntry {
-    /// The kind of its payload.
+    /// The kind of the entry's payload.
     pub kind: EntryKind,
-    /// The log time that its leader gave it.
+    /// The log time (the group's replicated clock) that the leader gave the entry.
     pub log_time: LogTime,
-    /// The bytes after the record's header.
+    /// The entry's bytes, without the header of its log record.
     pub payload: Vec<u8>,
 }
 
-/// What the logs and machines of one group have shown so far.
+/// Everything that the checker has seen so far of the logs and machines of one group.
 #[derive(Debug, Default)]
 pub struct ObservedGroup {
-    /// All entries that any log held, committed or not.
+    /// All entries that were seen in any replica's log, whether committed or not.
     pub entries: BTreeMap<(Index, Term), KnownEntry>,
     /// The term of each committed entry.
     pub committed: BTreeMap<Index, Term>,
-    /// How long a leader had not heard a session when it proposed its end, in nanoseconds.
+    /// For each session that an entry expires, how long the proposing leader had not heard from the session, in
+    /// nanoseconds. The key is the index and term of the entry, and the session.
     pub silences: BTreeMap<(Index, Term, SessionId), u64>,
-    /// When each entry that ends sessions was first seen: virtual time, plus all jumps of the nodes' clocks by then.
+    /// When each entry that expires sessions was first seen, in nanoseconds. The value is the virtual time plus the sum
+    /// of all jumps that the nodes' clocks had made by then.
     pub proposed_ns: BTreeMap<(Index, Term), u64>,
-    /// The rules of a machine that had applied nothing yet.
+    /// The rules (cluster version) with which the group began: the highest that were seen on a machine that had not
+    /// applied any entry.
     pub first_rules: Option<Rules>,
     pub(crate) kept: KeptStates,
     chains: BTreeMap<Index, [u8; 16]>,
-    /// The chains of the machine that is planned to differ.
+    /// The effect chains of the machine that deliberately computes different outputs.
     mistaken_chains: BTreeMap<Index, [u8; 16]>,
-    /// Has that machine passed on its state while no majority could compare it? Other chains may then be wrong, too.
+    /// Whether the deliberately differing machine has sent its state to another replica before a majority could compare
+    /// that state. The chains of other replicas may then be wrong too.
     is_mistake_copied: bool,
-    /// The node of each replica that a committed configuration has named.
+    /// The node of each replica that was a member of a committed configuration.
     replica_nodes: BTreeMap<ReplicaNumber, NodeId>,
 }
 
@@ -63,7 +73,8 @@ impl ObservedGroup {
         }
     }
 
-    /// Checks the terms of the entries that a replica has committed behind `before`.
+    /// Records the terms of the entries that a replica has committed after the index `before`. Fails if a different
+    /// term was committed at one of those indexes earlier.
     fn note_committed(&mut self, view: &ReplicaView<'_>, before: Index) -> Result<(), String> {
         let mut index = before.max(view.replica.log_floor().index).next();
         while index <= view.replica.commit_index() {
@@ -90,8 +101,9 @@ impl ObservedGroup {
         }
     }
 
-    /// Checks that no number of a committed configuration was another replica's before. A forced recovery cannot know
-    /// all numbers.
+    /// Checks that a committed configuration does not reuse a replica number for a different node. Configurations after
+    /// a forced recovery (which continues a group without its quorum) are exempt, because the recovery cannot know all
+    /// numbers that were used.
     fn note_members(&mut self, configuration: &Configuration) -> Result<(), String> {
         let members = configuration
             .members()
@@ -107,14 +119,15 @@ impl ObservedGroup {
         Ok(())
     }
 
-    /// Whether the machine that is planned to differ did so at the last index at which it and another were seen.
+    /// Returns whether the deliberately differing machine had a different effect chain at the highest index at which
+    /// both it and another replica were seen. Returns `false` if its state may have been copied to other replicas.
     pub(crate) fn has_diverged(&self) -> bool {
         let mut newest_first = self.mistaken_chains.iter().rev();
         let differs = newest_first.find_map(|(at, chain)| Some(self.chains.get(at)? != chain));
         differs == Some(true) && !self.is_mistake_copied
     }
 
-    /// The highest committed index.
+    /// Returns the highest index that any replica was seen to commit.
     #[must_use]
     pub fn commit_index(&self) -> Index {
         self.committed
@@ -122,7 +135,7 @@ impl ObservedGroup {
             .map_or(Index::ZERO, |(index, _)| *index)
     }
 
-    /// How many committed entries are of this kind.
+    /// Returns the number of committed entries of the given kind.
     #[must_use]
     pub fn count_committed(&self, kind: EntryKind) -> u64 {
         let entries = self
@@ -133,43 +146,46 @@ impl ObservedGroup {
     }
 }
 
-/// The end of a session, as a leader proposes it.
+/// A leader's proposal to expire a session.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionExpiry {
     /// The group of the session.
     pub group: GroupId,
-    /// The session that ends.
+    /// The session that is to expire.
     pub session: SessionId,
-    /// The index and term of the entry that ends it.
+    /// The index and term of the entry that proposes the expiry.
     pub entry: (Index, Term),
 }
 
-/// The progress of a replica when it was last checked. None of it goes back within a life.
+/// The progress of a replica at its last check. The next check compares against it, for example to detect a commit
+/// index that decreases while the process runs.
 #[derive(Clone, Copy, Debug, Default)]
 struct ReplicaProgress {
-    /// Another replica may have taken the place of the last one.
+    /// The replica's number. It changes when a new replica of the group replaces the old one on the node.
     replica: ReplicaNumber,
     commit: Index,
     last: (Term, Index),
     applied: Index,
-    /// The term in which it leads, if it does.
+    /// The term in which the replica is the leader, or `None` if it is not the leader.
     leader_term: Option<Term>,
-    /// The index at which its state was compared, if it keeps entries and is not being rebuilt.
+    /// The index at which the machine's state was last compared with that of other replicas. `None` unless the machine
+    /// keeps log entries as part of its state, and has all of them loaded.
     compared: Option<Index>,
 }
 
-/// What all groups have shown, on all nodes.
+/// Checks the logs and state machines of all groups on all nodes against each other.
 #[derive(Debug, Default)]
 pub struct AgreementChecker {
-    /// The entries and effect chains of each group.
+    /// The entries and effect chains (hashes of what the machines did) that were seen of each group.
     pub groups: BTreeMap<GroupId, ObservedGroup>,
-    /// The planned mistakes of machines, for the groups that have any.
+    /// The deliberate bugs and the state size of each group that runs a `FaultyMachine`.
     pub mistake_plans: BTreeMap<GroupId, MistakePlan>,
-    /// Ends of sessions that were seen for the first time since this list was last taken.
+    /// The proposed session expiries that were first seen since the caller last emptied this list.
     pub expiries: Vec<SessionExpiry>,
-    /// The replicas that have dropped their state for lack of memory.
+    /// The replicas that have, at some time, dropped their machine's state for lack of memory.
     pub unloaded: BTreeSet<(NetworkSlot, GroupId)>,
-    /// How often a machine that had applied entries was built again.
+    /// How often a machine that had applied entries was built again from its checkpoint, which a node does to
+    /// defragment its memory.
     pub repacks: u64,
     seen: BTreeMap<(NetworkSlot, GroupId), ReplicaProgress>,
     flipped: BTreeSet<NetworkSlot>,
@@ -185,17 +201,19 @@ impl ReplicaProgress {
 }
 
 impl AgreementChecker {
-    /// The process of a node ended. Its next life is checked from the start.
+    /// Forgets the progress of a node's replicas, because its process has ended. The next process may start with lower
+    /// indexes.
     pub fn on_crash(&mut self, slot: NetworkSlot) {
         self.seen.retain(|(node, _), _| *node != slot);
     }
 
-    /// A bit has flipped on the disk of this node.
+    /// Records that a bit has flipped on the node's disk, so that its replicas may have unreadable entries.
     pub(crate) fn on_flip(&mut self, slot: NetworkSlot) {
         self.flipped.insert(slot);
     }
 
-    /// Whether some machine may stop. Entries that it has not applied stay in the log.
+    /// Returns whether a deliberate bug may stop a machine in this run. The entries that a stopped machine has not
+    /// applied stay in the log.
     #[must_use]
     pub fn may_keep_entries(&self) -> bool {
         self.mistake_plans
@@ -203,17 +221,18 @@ impl AgreementChecker {
             .any(MistakePlan::stops_somewhere)
     }
 
-    /// Whether logs may stay full for good. A large state needs as much room again before its old copy is reclaimed.
+    /// Returns whether a full log may stay full in this run. That is possible if a machine may stop, or if a group has
+    /// a large state. A large state needs free space for a second copy before its old copy can be reclaimed.
     #[must_use]
     pub fn may_stay_full(&self) -> bool {
         let mut mistake_plans = self.mistake_plans.values();
         self.may_keep_entries() || mistake_plans.any(|mistake_plan| mistake_plan.ballast_kib > 0)
     }
 
-    /// Checks all replicas of a node.
+    /// Checks all replicas of one shard of the node at `slot`.
     ///
     /// # Errors
-    /// A promise that is broken, in words.
+    /// Returns a description of the first violation.
     pub fn check_shard(
         &mut self,
         slot: NetworkSlot,
@@ -223,7 +242,8 @@ impl AgreementChecker {
         views.try_for_each(|view| self.check_replica(slot, shard, &view))
     }
 
-    /// Checks one replica.
+    /// Checks that a replica's machine has not stopped without a known cause, that not too many requests wait, and that
+    /// its log and state agree with those seen before.
     pub(crate) fn check_replica(
         &mut self,
         slot: NetworkSlot,
@@ -233,19 +253,21 @@ impl AgreementChecker {
         let group = view.group;
         let mistake_plan = self.mistake_plans.get(&group);
         let may_stop = mistake_plan.is_some_and(|mistake_plan| mistake_plan.may_stop(slot));
-        // If one machine differs and too few others are heard, nobody can tell which is right, and all of them
-        // stop.
+        // If one machine differs and too few of the others are reachable, the group cannot decide which is right, and
+        // all its machines stop.
         let differs =
             mistake_plan.is_some_and(|mistake_plan| mistake_plan.mistake == Some(Mistake::Differs));
         let may_stop_with = |it: &&Stopped| differs && it.reason == StopReason::Diverged;
-        // The client that created the keyspace may not have heard of it yet.
+        // The checker may not know the group's planned mistake yet, because the response to the creation of the
+        // keyspace may still be on its way.
         let is_unannounced =
             |it: &&Stopped| mistake_plan.is_none() && it.message.contains(PLANNED_PANIC);
-        // A new replica may wait for the state of the others.
+        // The machine of a new replica may count as stopped while the replica waits for the state of another member.
         let is_uninitialized = |it: &&Stopped| {
             it.reason == StopReason::Refused && view.host.applied_index() == Index::ZERO
         };
-        // The others may have released a kept entry that is damaged here. Their state must come before the run ends.
+        // A flipped bit may have damaged an entry that the machine keeps as part of its state, and the other members
+        // may have dropped that entry already. This replica must then get their state before the run ends.
         let is_damaged = |it: &&Stopped| {
             it.reason == StopReason::Unreadable
                 && view.host.next_to_reinstate().is_some()
@@ -276,7 +298,8 @@ impl AgreementChecker {
             .map_err(|what| format!("group {group} on node {slot}: {what}"))
     }
 
-    /// Notes when an end was proposed, and how long its leader had not heard the session then.
+    /// Records when an expiry was proposed, and for how long the leader had not heard from the session by then.
+    /// `silence_ns` is `None` if that is unknown.
     pub fn note_expiry(&mut self, expiry: SessionExpiry, at_ns: u64, silence_ns: Option<u64>) {
         if let Some(observed) = self.groups.get_mut(&expiry.group) {
             let (index, term) = expiry.entry;
@@ -286,10 +309,11 @@ impl AgreementChecker {
         }
     }
 
-    /// Notes the entries in the logs of a node that is about to die: its last writes may have reached the disk.
+    /// Records the entries in the logs of a shard whose process is about to end. Its last writes may have reached the
+    /// disk, so these entries may be committed later.
     ///
     /// # Errors
-    /// A promise that is broken, in words.
+    /// Fails if an entry in memory is damaged, or differs from an earlier one with the same index and term.
     pub fn note_logs(
         &mut self,
         slot: NetworkSlot,
@@ -327,7 +351,8 @@ impl AgreementChecker {
             *seen = ReplicaProgress::of(number);
         }
         let observed = self.groups.entry(view.group).or_default();
-        // A state that was dropped for lack of memory, or is not read yet, begins again at its checkpoint.
+        // If the state was dropped for lack of memory, or is still being read, the machine starts again from its
+        // checkpoint. Its applied index may therefore go back.
         let is_built = view.stopped.is_some_and(Stopped::is_being_built);
         let is_unloaded = is_built || view.stopped.is_some_and(Stopped::lacks_memory);
         self.repacks += u64::from(is_built && seen.applied > Index::ZERO);

@@ -1,22 +1,26 @@
-//! Checks that a backup which claims one moment had one: an instant at which the committed log of each of its groups
-//! ended at the pinned entry.
+//! Checks that a backup which claims to show all its groups at a single point in time really does.
 //!
-//! An entry counts as committed from the step in which any replica knows that it is.
+//! Groups have independent logs, so a backup could contain a later write to one group but lack an earlier write to
+//! another. A backup saves each group up to one entry, the *pinned* entry. The claim is true if there was an instant at
+//! which the committed log of each group ended at its pinned entry. To check that, this file records in which step of
+//! the simulation each commit index was reached.
+//!
+//! An entry counts as committed from the first step in which any replica knows that it is committed.
 
 use crate::checkers::agreement::AgreementChecker;
 use margay_types::{GroupId, Index};
 use std::collections::BTreeMap;
 
-/// When the commit index of each group has moved.
+/// Records when the commit index of each group advanced.
 #[derive(Debug, Default)]
 pub(crate) struct CommitTimeline {
     step: u64,
-    /// For each commit index that a group had, the step in which it got it.
+    /// For each group and each commit index that it had, the first step in which it had that index.
     reached: BTreeMap<GroupId, BTreeMap<Index, u64>>,
 }
 
 impl CommitTimeline {
-    /// Called after each step.
+    /// Records the current commit index of each group. Called after each step of the simulation.
     pub(crate) fn sample(&mut self, agreement: &AgreementChecker) {
         self.step += 1;
         for (group, observed) in &agreement.groups {
@@ -25,7 +29,8 @@ impl CommitTimeline {
         }
     }
 
-    /// Judges the pinned entries of a backup whose holds were all called unbroken.
+    /// Checks that every group had committed its pinned entry before any group committed a later entry. Called for a
+    /// backup whose leaders all reported that it shows a single point in time.
     pub(crate) fn check_pins(&self, pins: &BTreeMap<GroupId, Index>) -> Result<(), String> {
         let step_at = |group: &GroupId, index: Index| {
             let first = self

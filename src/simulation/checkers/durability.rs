@@ -1,30 +1,34 @@
-//! Checks that what a replica considered durable is still there in its next life.
+//! Checks that the entries which a replica considered durable are still in its log after a restart.
 //!
-//! A replica acknowledges what it considers durable. So losing it is a broken promise, even if a quorum of other
-//! replicas still holds the entries.
+//! A replica acknowledges the entries that it considers durable, and leaders commit on that basis. Losing such an entry
+//! is therefore a bug, even if a quorum of other replicas still has it. The checker records each replica's durable
+//! index when a process ends, and compares it with the last index that the next process recovers.
 
 use crate::network::NetworkSlot;
 use margay_engine::shard::ReplicaView;
 use margay_types::{GroupId, Index, ReplicaNumber};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The durable index that each replica reported when its process ended, with its number.
+/// Remembers the number and the durable index of each replica when its process ends, and checks the next process
+/// against them.
 #[derive(Debug, Default)]
 pub struct DurabilityChecker {
     reported: BTreeMap<(NetworkSlot, GroupId), (ReplicaNumber, Index)>,
-    /// The replicas with which the present process of each node began.
+    /// The replicas that each node had when its current process started to serve.
     present_at_start: BTreeSet<(NetworkSlot, GroupId)>,
 }
 
 impl DurabilityChecker {
-    /// Notes the durable indexes of a process that ends now.
+    /// Records the durable indexes of the replicas of a process that is ending. `damaged` lists the groups whose
+    /// replicas on the node are damaged, and therefore not among `replicas`.
     pub fn on_process_end<'a>(
         &mut self,
         slot: NetworkSlot,
         replicas: impl Iterator<Item = ReplicaView<'a>>,
         damaged: &[GroupId],
     ) {
-        // A replica that was there when the process began, and is not any more, was deleted.
+        // Forget the old records of the replicas that this process started with. Those that still exist are recorded
+        // again below, and the others were deleted.
         let began_with = self
             .present_at_start
             .extract_if(.., |(known, _)| *known == slot);
@@ -38,15 +42,16 @@ impl DurabilityChecker {
         }
     }
 
-    /// The disk of a node went back in time, so nothing is demanded of its next process.
+    /// Forgets what a node had made durable, so that nothing is required of its next process. Called when the node's
+    /// disk is replaced by an older copy.
     pub fn forget(&mut self, slot: NetworkSlot) {
         self.reported.retain(|(known, _), _| *known != slot);
     }
 
-    /// Checks the replicas of the node's next process when it starts to serve.
+    /// Checks the replicas of a node when its process starts to serve. The groups in `damaged` are exempt.
     ///
     /// # Errors
-    /// The entries that were durable and are gone, in words.
+    /// Fails if a replica lacks entries that it considered durable before the restart.
     pub fn on_start<'a>(
         &mut self,
         slot: NetworkSlot,
@@ -63,11 +68,11 @@ impl DurabilityChecker {
         self.present_at_start.extend(here);
         let of_node = (slot, GroupId::SYSTEM)..(slot + 1, GroupId::SYSTEM);
         let reported = self.reported.range(of_node);
-        // What is damaged is named, and the others repair it.
+        // Damage that the node has detected and reports is allowed. The other members repair such a replica.
         let reported = reported.filter(|((_, group), _)| !damaged.contains(group));
         for ((_, group), (reported_number, durable)) in reported {
             let (number, last) = found.get(group).copied().unwrap_or_default();
-            // A later replica has promised nothing of what the earlier one did.
+            // A replica with a higher number has replaced the recorded one, and need not have its entries.
             if number <= *reported_number && (number, last) < (*reported_number, *durable) {
                 return Err(format!(
                     "node {slot} took group {group} for durable up to {durable} and comes back with {last}"

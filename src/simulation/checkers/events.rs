@@ -1,11 +1,17 @@
-//! A model of events and timers for the machine `publisher`. It shares no code with the host, and judges what clients
-//! heard:
+//! Checks the events that clients received from the test machine `Publisher`, which publishes events and sets timers.
 //!
-//! * Each event is the model's, by number, index and content. So timers fire once, on time and in order.
-//! * Numbers grow. They skip only events that were beyond the bounds of their session.
-//! * An answer stands behind the events before its command, and before all others.
-//! * A query stands behind all that it saw.
-//! * If an answer says that all have received its events, they had arrived, or their sessions had ended.
+//! `replay` feeds a group's committed log to the model in this file, which computes the events of each session. The
+//! model shares no code with Margay's own handling of events and timers. It then checks what each session delivered to
+//! its application:
+//!
+//! * Each event has the number, log index and content that the model computed. This shows that timers fire once, on
+//!   time and in order.
+//! * Event numbers increase. A gap is allowed only for events that exceeded the session's limits on the number or the
+//!   age of unacknowledged events.
+//! * The response to a command is delivered after the events that precede the command, and before all other events.
+//! * The response to a query is delivered after the events of all entries that the query saw.
+//! * If a response says that all sessions have received the command's events, then each recipient had received them, or
+//!   had ended.
 
 use crate::users::deliveries::{Deliveries, Delivery, Receipt};
 use crate::users::publisher::{EventPayload, SideEffect, is_last_repeat};
@@ -13,31 +19,34 @@ use margay_types::{Index, LogTime, SessionId};
 use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
+/// The number of unacknowledged events that a session retains. Older ones may be dropped.
 const PENDING_MAX: u64 = 1_024;
 
+/// The model's record of one session. Its events are numbered from 1, in the order of `events`.
 #[derive(Debug, Default)]
 struct Listener {
     events: Vec<(Index, LogTime, EventPayload)>,
     timeout_ns: u64,
-    /// The events up to this one were too many or too old at some time.
+    /// The events up to this number may be missing, because at some time they were too old, or too many were
+    /// unacknowledged.
     droppable: u64,
-    /// The last event whose receipt is in the log.
+    /// The number of the last event whose acknowledgement is in the log.
     received: u64,
     ended: Option<Index>,
 }
 
-/// The events and timers that a log must have caused.
+/// Computes the events and timers that a group's log must have caused.
 #[derive(Debug, Default)]
 pub(crate) struct EventModel {
     index: Index,
     now: LogTime,
     listeners: BTreeMap<SessionId, Listener>,
-    /// Number, deadline and period, in the order in which they were set.
+    /// The number, deadline and period of each timer, in the order in which the timers were set.
     timers: Vec<(u64, u64, Option<u64>)>,
 }
 
 impl EventModel {
-    /// An entry begins: due timers fire.
+    /// Advances the model to the entry at `index`, whose time is `now`, and fires the timers that are due.
     pub(crate) fn begin_entry(&mut self, index: Index, now: LogTime) {
         (self.index, self.now) = (index, now);
         while let Some(timer) = self
@@ -71,7 +80,7 @@ impl EventModel {
         self.publish(None, ('s', session.number(), 0));
     }
 
-    /// The log says what a session has received.
+    /// Records an acknowledgement from the log: the session has received its events up to the number `received`.
     pub(crate) fn on_received(&mut self, session: SessionId, received: u64) {
         if let Some(listener) = self.listeners.get_mut(&session) {
             listener.received = listener.received.max(received);
@@ -110,8 +119,10 @@ impl EventModel {
         }
     }
 
+    /// Compares what the sessions of a group delivered to their applications with the model.
+    ///
     /// # Errors
-    /// A promise that is broken, in words.
+    /// Returns a description of the first violation.
     pub(crate) fn check(&self, deliveries: &Deliveries) -> Result<(), String> {
         for (session, delivered) in &deliveries.sessions {
             let listener = self
@@ -160,19 +171,21 @@ impl Listener {
         }
     }
 
-    /// The number of its last event at or before an index.
+    /// Returns the number of the session's last event at or before the log index `index`.
     fn up_to(&self, index: Index) -> u64 {
         self.events.partition_point(|it| it.0 <= index) as u64
     }
 
-    /// The same, without the events of the command there.
+    /// Returns the number of the session's last event before the command at `index`. Timers (events marked `'t'`) fire
+    /// before the command of the same entry, so their events count.
     fn before_command(&self, index: Index) -> u64 {
         self.events
             .partition_point(|it| it.0 < index || (it.0 == index && it.2.0 == 't')) as u64
     }
 
     fn check(&self, delivered: &[Delivery]) -> Result<(), String> {
-        // The last event that was heard, and the last one that must not be heard any more.
+        // `last` is the number of the last delivered event. Events up to the number `passed` must not be delivered any
+        // more.
         let (mut last, mut passed) = (0, 0);
         for &delivered in delivered {
             let is_right = match delivered {

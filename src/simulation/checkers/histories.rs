@@ -1,8 +1,13 @@
-//! Checks groups that are recovered by force, so that their logs go back or fork.
+//! Checks the runs in which operators use forced recovery, which lets a group continue after it has lost its quorum.
 //!
-//! * Within one history of a group, all of [`AgreementChecker`] holds.
-//! * What a survivor had committed stays in some replica of a survivor, until an operator drops the last one.
-//! * An entry that was made after two histories parted is in only one of them.
+//! A forced recovery can drop committed entries, and two recoveries of one group can make its log fork. The ordinary
+//! checks would report both as bugs. Each recovery therefore begins a new *history* of the group, and this checker
+//! requires only the following:
+//!
+//! * Within one history of a group, all checks of [`AgreementChecker`] hold.
+//! * The entries that a surviving node had committed stay in some replica on a surviving node, until an operator drops
+//!   the last such replica.
+//! * An entry that was appended after two histories diverged is in only one of them.
 
 use crate::checkers::agreement::AgreementChecker;
 use crate::network::NetworkSlot;
@@ -12,13 +17,15 @@ use margay_raft::{EntryKind, Lineage};
 use margay_types::{GroupId, History, Index, ReplicaNumber, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A recovered group 0 may give a number again, so the stamp belongs to the name.
+/// Identifies a group. After a recovery, group 0 (the metadata group) may assign a group id a second time. The stamp
+/// distinguishes such groups.
 type StampedGroup = (GroupId, Stamp);
 
-/// Tells a replica from those that its node had before: its history, and its number in that.
+/// Distinguishes a replica from earlier replicas of the same group id on its node. The parts are the group's stamp, the
+/// number of its history, and the replica's number in that history.
 type Identity = (Stamp, u32, ReplicaNumber);
 
-/// A log up to an index.
+/// Describes a log up to the index `last` by its lineage, which lists the terms of its entries.
 #[derive(Clone, Debug)]
 struct LogPrefix {
     last: Index,
@@ -31,31 +38,32 @@ impl LogPrefix {
     }
 }
 
-/// What all histories of all groups have shown.
+/// Checks the logs of groups across forced recoveries, each of which begins a new history of its group.
 #[derive(Debug, Default)]
 pub struct HistoryChecker {
-    /// The nodes that are lost. What only they have may be lost, too.
+    /// The nodes that were lost. Entries that only these nodes have are allowed to disappear.
     pub(crate) lost: BTreeSet<NetworkSlot>,
-    /// By stamp, and by the number of the history.
+    /// A separate checker for each combination of a stamp and a history number.
     agreements: BTreeMap<(Stamp, u32), AgreementChecker>,
-    /// The recoveries of each history that a configuration has named.
+    /// The list of recoveries that led to each history, as seen in the replicas' configurations.
     lists: BTreeMap<(StampedGroup, u32), History>,
-    /// The durable log of each replica, when it was last seen.
+    /// The durable part of each replica's log, when the replica was last seen.
     logs: BTreeMap<(NetworkSlot, GroupId), (Identity, LogPrefix)>,
-    /// The most that each replica has had both committed and durable, also after it has ended.
+    /// The longest prefix of the log that each replica had both committed and made durable. The record stays after the
+    /// replica has ended.
     committed: BTreeMap<(NetworkSlot, GroupId, Identity), LogPrefix>,
     /// The replicas that an operator has dropped.
     dropped: BTreeSet<(NetworkSlot, GroupId, Identity)>,
 }
 
 impl HistoryChecker {
-    /// The process of a node ended.
+    /// Forgets the progress of a node's replicas, because its process has ended.
     pub(crate) fn on_crash(&mut self, slot: NetworkSlot) {
         let agreements = self.agreements.values_mut();
         agreements.for_each(|it| it.on_crash(slot));
     }
 
-    /// These nodes are lost, with all that only they have.
+    /// Records that the nodes in `lost` are gone, and stops requiring the entries that no other node has.
     pub(crate) fn on_lost(&mut self, lost: BTreeSet<NetworkSlot>) {
         self.lost = lost;
         let committed = std::mem::take(&mut self.committed).into_iter();
@@ -65,7 +73,8 @@ impl HistoryChecker {
         self.committed = kept.collect();
     }
 
-    /// An operator is about to drop a replica, and accepts the loss of what only that one has.
+    /// Called before an operator drops a replica. Stops requiring the entries that only this replica has, because the
+    /// operator accepts their loss.
     pub(crate) fn on_drop(&mut self, slot: NetworkSlot, group: GroupId) {
         if let Some((identity, log)) = self.logs.remove(&(slot, group)) {
             self.dropped.insert((slot, group, identity));
@@ -77,7 +86,7 @@ impl HistoryChecker {
         }
     }
 
-    /// Checks the replicas of a node after its turn.
+    /// Checks the replicas of a node after the node has run.
     pub(crate) fn check_node(&mut self, node: &Node) -> Result<(), String> {
         let (slot, mut present) = (node.slot, node.damaged_groups());
         let mut has_ended = false;
@@ -105,7 +114,8 @@ impl HistoryChecker {
         }
     }
 
-    /// Returns whether the node had another replica before.
+    /// Records the log and the history of a replica. Returns whether it has replaced another replica of the same group
+    /// id on the node.
     fn note(&mut self, slot: NetworkSlot, view: &ReplicaView<'_>) -> bool {
         let (replica, group) = (view.replica, view.group);
         let identity = (view.stamp, view.history, replica.number());
@@ -137,7 +147,8 @@ impl HistoryChecker {
     }
 
     fn require_committed_kept(&self) -> Result<(), String> {
-        // Before the loss, a replica may end whose entries are still on their way to other disks.
+        // This is checked only after nodes were lost. Before that, a replica may end normally while its entries are
+        // still being written to the disks of other nodes.
         let mut committed = self.committed.iter().filter(|_| !self.lost.is_empty());
         match committed.find(|((_, group, it), prefix)| !self.is_kept((*group, it.0), prefix)) {
             Some(((slot, group, identity), prefix)) => Err(format!(
@@ -148,7 +159,8 @@ impl HistoryChecker {
         }
     }
 
-    /// The checks at the end of a run.
+    /// Checks at the end of a run that no entry has passed between diverged histories, and that the survivors still
+    /// have their committed entries.
     pub(crate) fn check_at_end(&self) -> Result<(), String> {
         let entries = |(name, number): &(StampedGroup, u32)| {
             let observed = self.agreements.get(&(name.1, *number))?.groups.get(&name.0);
@@ -161,7 +173,7 @@ impl HistoryChecker {
             else {
                 continue;
             };
-            // Two leaders may well begin the same term with the same empty entry.
+            // No-op entries are exempt: the leaders of two histories may begin the same term with the same empty entry.
             let mut later = owns.iter().filter(|(at, _)| at.0 > parted);
             let shared =
                 later.find(|(at, it)| it.kind != EntryKind::NoOp && others.get(at) == Some(it));
@@ -175,26 +187,26 @@ impl HistoryChecker {
         self.require_committed_kept()
     }
 
-    /// Each two histories of one group, in both orders.
+    /// Returns all pairs of different histories of the same group, in both orders.
     fn pairs(&self) -> impl Iterator<Item = (HistoryEntry<'_>, HistoryEntry<'_>)> {
         let all = || self.lists.iter();
         let pairs = all().flat_map(move |own| all().map(move |other| (own, other)));
         pairs.filter(|(own, other)| own.0.0 == other.0.0 && own.0.1 != other.0.1)
     }
 
-    /// How many histories began with a recovery.
+    /// Returns the number of histories that began with a forced recovery.
     pub(crate) fn recovery_count(&self) -> u64 {
         self.lists.values().filter(|it| !it.is_first()).count() as u64
     }
 
-    /// How many pairs of histories are forks.
+    /// Returns the number of pairs of histories that have forked, so that neither continues the other.
     pub(crate) fn fork_count(&self) -> u64 {
         let forks = self.pairs();
         let forks = forks.filter(|(own, other)| own.1.partial_cmp(other.1).is_none());
         forks.count() as u64 / 2
     }
 
-    /// How many replicas an operator has dropped.
+    /// Returns the number of replicas that operators have dropped.
     pub(crate) fn drop_count(&self) -> u64 {
         self.dropped.len() as u64
     }

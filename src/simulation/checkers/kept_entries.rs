@@ -1,8 +1,14 @@
-//! Checks the machines that keep entries.
+//! Checks the state machines that *keep* log entries: they retain entries as part of their state, instead of copying
+//! the data into checkpoints.
 //!
-//! * At the same index all replicas have the same digest, so one that was rebuilt equals those that kept running.
-//! * At each index they keep exactly the parts that a model of the log says.
-//! * Each entry that lives at the newest checkpoint of a replica is in its log.
+//! A machine can keep a whole entry or only some *parts* of it. The kept entries and parts are called *live*. After a
+//! restart, a machine is rebuilt from its checkpoint and its live entries, so a wrong live set corrupts its state. This
+//! file checks the following:
+//!
+//! * At the same index, all replicas have the same digest of their state. So a machine that was rebuilt equals those
+//!   that kept running.
+//! * At each index, the replicas keep exactly the parts that a separate model computes from the log.
+//! * Each entry that is live at a replica's newest checkpoint is still in the replica's log.
 
 use crate::node::node::Node;
 use crate::users::keepers::{Keeper, ends_with_session, lease_ms};
@@ -11,15 +17,16 @@ use margay_resources::map::{CompareAndSet, Delete, Found, Put};
 use margay_types::{Index, LogTime, SessionId};
 use std::collections::BTreeMap;
 
-/// What the replicas of one group were at the indexes at which they were seen.
+/// Digests of the state of one group's replicas, at each applied index at which a replica was seen.
 #[derive(Debug, Default)]
 pub(crate) struct KeptStates {
-    /// The digest of the host, and that of the parts that it keeps.
+    /// The digest of the whole state, and the digest of the list of live parts.
     digests: BTreeMap<Index, ([u8; 16], [u8; 16])>,
 }
 
 impl KeptStates {
-    /// Compares a host with the others. Returns `false` if it cannot be compared now.
+    /// Compares the state in `host` with the states that replicas had at the same index. Returns `false` without
+    /// comparing if the machine keeps no entries, has stopped, or is still being rebuilt.
     pub(crate) fn compare(&mut self, host: &Host) -> Result<bool, String> {
         let is_intact = host.stopped().is_none() && host.next_to_reinstate().is_none();
         let Some(live) = host.live().filter(|_| is_intact) else {
@@ -46,7 +53,7 @@ fn digest_of(parts: impl Iterator<Item = (Index, u16)>) -> [u8; 16] {
     digest.finish()
 }
 
-/// A kept entry that the log of a node lacks, in words.
+/// Returns a description of the problem if a replica on `node` lacks an entry that is live at its newest checkpoint.
 pub(crate) fn absent_entry(node: &Node) -> Option<String> {
     node.shards().find_map(|shard| {
         let mut keeping = shard.replicas().filter(|it| it.host.live().is_some());
@@ -64,12 +71,13 @@ struct StoredValue {
     index: Index,
     part: u16,
     session: SessionId,
-    /// When its timer is due, if it has one.
+    /// When the value expires, if it has a timer.
     deadline: Option<LogTime>,
     value: Vec<u8>,
 }
 
-/// The state of a keeper, computed from its log alone. It is never rebuilt.
+/// A model of a test machine that keeps entries (see `users::keepers`). It computes the state from the log alone, and
+/// is never rebuilt from a checkpoint.
 #[derive(Debug)]
 pub(crate) struct KeeperModel {
     keeper: Keeper,
@@ -86,7 +94,8 @@ impl KeeperModel {
         }
     }
 
-    /// Fires the timers that are due at an entry.
+    /// Fires the timers that are due at an entry with the time `now`, up to the limit per entry. Each timer removes its
+    /// value.
     pub(crate) fn begin_entry(&mut self, now: LogTime) {
         let keys = self.keys.iter();
         let timers = keys.filter_map(|(key, it)| Some((it.deadline?, it.index, *key)));
@@ -106,7 +115,7 @@ impl KeeperModel {
         }
     }
 
-    /// Returns the output.
+    /// Applies a command to the model, and returns the encoded output that the real machine must have returned.
     pub(crate) fn on_command(
         &mut self,
         (index, now, session): (Index, LogTime, SessionId),
@@ -155,7 +164,8 @@ impl KeeperModel {
         })
     }
 
-    /// Compares the parts that live after the entry at `index` with those that replicas kept there.
+    /// Compares the parts that are live in the model after the entry at `index` with those that the replicas kept at
+    /// that index. Succeeds if no replica was seen at that index.
     pub(crate) fn check_live_parts(&self, index: Index, states: &KeptStates) -> Result<(), String> {
         let Some((_, kept)) = states.digests.get(&index) else {
             return Ok(());

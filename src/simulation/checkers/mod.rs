@@ -1,4 +1,4 @@
-//! Checkers of what must be true in every run: one promise per file.
+//! The checkers, which watch a simulated run and fail it if Margay breaks a guarantee. Each file checks one topic.
 
 pub mod agreement;
 pub(crate) mod commit_timeline;

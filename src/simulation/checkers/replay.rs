@@ -1,13 +1,16 @@
-//! Replays the committed log of a group through a separate model, and compares every answer with it.
+//! Replays the committed log of a group through a separate model, and compares the responses that clients received with
+//! the model's.
 //!
-//! The model knows sessions (open, replace, close, expire by log time, refresh), exactly-once by sequence number, and
-//! the machines that clients use. It shares no code with the product for them. A command that was answered at index i
-//! must be in the log at i, take effect there, and have the output of the model. A query that saw index i must have
-//! the answer that the model gives after i.
+//! Comparing replicas with each other cannot reveal a bug that all of them share. The model therefore has its own
+//! implementation of sessions (open, replace, close, expire, refresh), of exactly-once commands, and of the machines
+//! that the simulated clients use. Its times are in *log time*, the replicated clock whose value each entry carries.
 //!
-//! Together with what `history` checks at once, this proves: every completed operation is linearizable, no
-//! acknowledged operation is missing, none took effect twice, and a session expires only after its timeout in log
-//! time.
+//! Each response names a log index. A command that was answered with index `i` must be in the log at `i`, take effect
+//! there, and have the model's output. A query that saw index `i` must have the result that the model gives after `i`.
+//!
+//! `users::history` checks the real-time order of these indexes as the responses arrive. Together, the two checks prove
+//! that every completed operation is linearizable, no acknowledged operation is missing, none took effect twice, and a
+//! session expires only after its timeout in log time.
 
 use crate::checkers::agreement::{KnownEntry, ObservedGroup};
 use crate::checkers::events::EventModel;
@@ -23,12 +26,13 @@ use margay_resources::map::{
 use margay_types::{Index, LogTime, Rules, SequenceNumber, SessionId, Term};
 use std::collections::BTreeMap;
 
-/// Allowance for clocks that jump: log time jumps with them, by a few heartbeats each time.
+/// How much earlier than its timeout a session may expire because of clock jumps. When a node's clock jumps, log time
+/// jumps too, by a few heartbeat intervals each time.
 const CLOCK_JUMP_ALLOWANCE_NS: u64 = 500_000_000;
-/// The operation that marks a command as given up.
+/// The operation number that marks a command as abandoned. Such a command only uses up its sequence number.
 const SKIP: u16 = u16::MAX;
 
-/// A session as the model knows it, from the log alone.
+/// The model's state of a session.
 #[derive(Debug)]
 struct ModelSession {
     client: [u8; 16],
@@ -46,33 +50,34 @@ struct Model {
     sessions: BTreeMap<SessionId, ModelSession>,
     attempts: BTreeMap<[u8; 16], u64>,
     rules: Rules,
-    /// The time of the last entry.
+    /// The log time of the last entry.
     time: LogTime,
-    /// All sessions count as heard at this time.
+    /// No session's timeout counts from earlier than this time. The first entry of a term raises it.
     floor: LogTime,
-    /// When the last term began.
+    /// The log time at which the latest term began.
     elected: LogTime,
     total: u64,
     keys: BTreeMap<Vec<u8>, (u64, Vec<u8>)>,
-    /// Those of a map.
+    /// The size limits, if the machine is `map`.
     limits: Limits,
-    /// It is judged only for the machine `publisher`.
+    /// The expected events. Only the machine `Publisher` sends any to clients.
     events: EventModel,
-    /// `None` unless the machine keeps entries.
+    /// The model of a machine that keeps log entries as part of its state. `None` for other machines.
     keeper: Option<KeeperModel>,
 }
 
-/// The effect of the command at an index.
+/// A command that took effect in the model, with its output.
 struct Effect {
     session: SessionId,
     sequence: SequenceNumber,
     output: Vec<u8>,
 }
 
-/// Replays the committed log of a group.
+/// Replays the committed log in `observed` through a model of the machine `kind`, and checks the responses and events
+/// in `history` against the model.
 ///
 /// # Errors
-/// The first promise that is broken, in words.
+/// Returns a description of the first violation.
 pub fn replay(
     kind: MachineKind,
     observed: &ObservedGroup,
@@ -95,7 +100,7 @@ pub fn replay(
     let mut queries: Vec<&AnsweredQuery> = history.queries.iter().collect();
     queries.sort_by_key(|query| query.index);
     let mut queries = queries.into_iter().peekable();
-    // A replica that has applied nothing may answer weak queries without a session.
+    // A replica that has applied no entry may already answer queries that have weak consistency and no session.
     while let Some(query) = queries.next_if(|query| query.index == Index::ZERO) {
         model.check_query(query)?;
     }
@@ -142,8 +147,11 @@ pub fn replay(
     }
 }
 
-/// A session must not expire while a leader hears it, nor while its client counts it as open. No replica applies an
-/// entry before it is proposed, so that is the time to compare.
+/// Checks that the entry at `index` did not expire a session too early. The leader must not have heard from the session
+/// within its timeout, and the client must no longer have considered the session open.
+///
+/// Both are checked for the time at which the entry was proposed, because no replica applies it earlier. `led_ns` is
+/// the age of the current term at the entry, in log time.
 fn check_expiry(
     index: Index,
     term: Term,
@@ -152,8 +160,9 @@ fn check_expiry(
     observed: &ObservedGroup,
     history: &GroupHistory,
 ) -> Result<(), String> {
-    // Early in a term only a session expires whose extension is used up. What an earlier leader heard of it, and could
-    // not write down, does not save it.
+    // The first check is skipped while the term is younger than the timeout. A new term extends all sessions, but only
+    // up to a limit, and a session that has reached the limit may expire early in the term. Activity that an earlier
+    // leader saw but could not log does not prevent that.
     if let Some(silence_ns) = observed.silences.get(&(index, term, session))
         && led_ns >= timeout_ns
         && silence_ns + CLOCK_JUMP_ALLOWANCE_NS < timeout_ns
@@ -174,7 +183,7 @@ fn check_expiry(
     }
 }
 
-/// The sessions that this entry would end, with their timeouts in nanoseconds.
+/// Returns the open sessions that `entry` proposes to expire, each with its timeout in nanoseconds.
 fn expired_by(entry: &KnownEntry, model: &Model) -> Vec<(SessionId, u64)> {
     if entry.kind != EntryKind::Expire {
         return Vec::new();
@@ -278,7 +287,7 @@ impl Model {
         let attempt = number(payload, 16);
         let timeout_ms = number(payload, 24) & u64::from(u32::MAX);
         if let Some(known) = self.attempts.get(&client).filter(|it| **it >= attempt) {
-            // A client that repeats its opening is alive.
+            // A repeated request to open a session shows that the client is alive, so it counts as activity.
             let is_active = *known == attempt && self.rules > Rules::FIRST;
             let own = self.sessions.values_mut().find(|it| it.client == client);
             if let Some(session) = own.filter(|_| is_active) {
@@ -379,7 +388,7 @@ impl Model {
         }))
     }
 
-    /// Gives a key of a map its value, unless that grows the state past its limit.
+    /// Sets a key of the `map` machine, unless that would grow the state beyond its size limit.
     fn set(&mut self, key: &[u8], version: u64, value: &[u8]) -> Result<(), Full> {
         let size =
             |key: &[u8], value: &[u8]| (key.len() + value.len()) as u64 + ENTRY_OVERHEAD_BYTES;

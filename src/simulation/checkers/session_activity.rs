@@ -1,12 +1,14 @@
-//! Checks that a session does not expire while a leader hears from it within its timeout.
+//! Records when leaders last heard from each session, to check that no session expires while its client is active.
 //!
-//! A leader has heard from a session when a frame of the client arrives and the answer that goes out is not a refusal.
-//! Opening, attaching, querying, commands and keep-alives all count. When the end of a session is proposed, the
-//! checker notes how long the session was silent. Whether that end takes effect, and what the timeout was, is known
-//! only from the log (`replay`).
+//! The log does not show all activity of a session, so this file watches the frames between clients and nodes. A leader
+//! has *heard* from a session when a request arrives and the leader's response is not a refusal. Such a request is a
+//! command, a query or a keep-alive, or it opens the session or attaches it to a connection.
 //!
-//! Only the leader that proposes the end counts. One that wakes from a pause may answer keep-alives long after its
-//! successor was elected, and can tell nobody of them.
+//! When a leader proposes to expire a session, the simulator records how long that leader had not heard from it. Only
+//! the log shows the session's timeout, and whether the expiry takes effect, so `replay` makes the final check.
+//!
+//! Only activity at the proposing leader counts. A former leader whose process was paused may answer keep-alives long
+//! after its successor was elected, and cannot report them to the group.
 
 use crate::network::ConnectionNumber;
 use crate::node::input::OwnedFrame;
@@ -17,13 +19,13 @@ use margay_wire::client::{
 use margay_wire::{AnyKind, Splitter};
 use std::collections::BTreeMap;
 
-/// A session and its group.
+/// Identifies a session in the cluster, by its group and its id in that group.
 pub type GroupSession = (GroupId, SessionId);
 
-/// A request of a client that has no answer yet.
+/// A client's request that has no response yet. An `Attachment` names a session on one connection.
 #[derive(Debug)]
 enum PendingRequest {
-    /// Open a new session in this group, or attach to one that exists.
+    /// A request to open a new session in this group, or to attach an existing one.
     Bind(GroupId),
     /// A command or a query of this session.
     Operation(Attachment),
@@ -31,7 +33,7 @@ enum PendingRequest {
     KeepAlive(Vec<Attachment>),
 }
 
-/// When the leader of each term last heard from each session.
+/// Tracks when the leader of each term last heard from each session.
 #[derive(Debug, Default)]
 pub struct SessionActivity {
     requests: BTreeMap<(ConnectionNumber, u64), (u64, PendingRequest)>,
@@ -40,7 +42,8 @@ pub struct SessionActivity {
 }
 
 impl SessionActivity {
-    /// Notes a frame of a client that arrived at a running node.
+    /// Records a frame that a client has sent to a running node. The frame counts as activity only when `on_sent` sees
+    /// a successful response.
     pub fn on_frame(&mut self, now_ns: u64, connection: ConnectionNumber, frame: &OwnedFrame) {
         let (kind, body) = (frame.kind, frame.body.as_slice());
         let request = if kind == AnyKind::Open {
@@ -69,7 +72,8 @@ impl SessionActivity {
         }
     }
 
-    /// Notes the answers that a node sends to a client. `led_term` gives the term in which the node leads a group.
+    /// Records the responses that a node sends to a client. `led_term` returns the term in which the node leads a
+    /// group, or `None` if it does not lead the group.
     pub fn on_sent(
         &mut self,
         connection: ConnectionNumber,
@@ -109,7 +113,8 @@ impl SessionActivity {
         }
     }
 
-    /// How long the leader of a term has not heard from a session, in nanoseconds. `None` if it never did.
+    /// Returns for how many nanoseconds the leader of `term` has not heard from `session`. Returns `None` if that
+    /// leader never heard from it.
     #[must_use]
     pub fn silence_ns(&self, now_ns: u64, session: GroupSession, term: Term) -> Option<u64> {
         Some(now_ns - self.last_active_ns.get(&(session, term))?)

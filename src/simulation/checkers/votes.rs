@@ -1,7 +1,8 @@
-//! Checks that a replica votes once per term, over all its lives, and that a term has one leader.
+//! Checks that a replica votes for at most one candidate per term, even across restarts, and that each term has at most
+//! one leader.
 //!
-//! Votes are counted in the messages that leave for peers. A candidate's request counts as its vote for itself. An
-//! append or a heartbeat shows that its sender leads.
+//! The checker reads the messages that nodes send to each other. A candidate's vote request counts as its vote for
+//! itself. An append or a heartbeat shows that its sender is the leader.
 
 use margay_raft::Message;
 use margay_types::{GroupId, ReplicaNumber, Term};
@@ -9,7 +10,7 @@ use margay_wire::peer::{self, Envelope};
 use margay_wire::{AnyKind, Splitter};
 use std::collections::BTreeMap;
 
-/// The votes and the leaders of each group, by term.
+/// Records the votes and the leader of each term of each group, and detects conflicts between them.
 #[derive(Debug, Default)]
 pub struct VoteChecker {
     votes: BTreeMap<(GroupId, ReplicaNumber, Term), ReplicaNumber>,
@@ -17,10 +18,11 @@ pub struct VoteChecker {
 }
 
 impl VoteChecker {
-    /// Reads the votes and leaders from bytes that leave for a peer.
+    /// Records the votes and leaders in the frames that a shard sends to another node.
     ///
     /// # Errors
-    /// A second vote in one term, or a second leader.
+    /// Fails if a replica votes for a second candidate in one term, if a term has a second leader, or if the bytes
+    /// cannot be decoded.
     pub fn on_sent(&mut self, bytes: &[u8]) -> Result<(), String> {
         let mut splitter = Splitter::default();
         for frame in splitter.split_any(bytes) {

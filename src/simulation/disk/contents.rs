@@ -1,15 +1,18 @@
-//! The bytes of one virtual file: what reads see, what is durable, and the writes that are not durable yet.
+//! Models the bytes of one file on a virtual disk, so that a simulated power cut loses what a real one could lose.
+//!
+//! A file has the *visible* bytes that reads return, the *durable* bytes that survive a power cut, and a list of writes
+//! that are not durable yet. A write passes through these stages:
 //!
 //! ```text
-//!   begin_write ──> in flight ──finish_durable──────────────────────────> durable and visible
+//!   begin_write ──> InFlight ──finish_durable───────────────────────────> durable and visible
 //!                      │                                                      ^
-//!                      └──finish_write──> written (visible) ──sync────────────┘
-//!                                             └──fail_sync──> doomed (visible until the power cut, then gone)
+//!                      └──finish_write──> Written (visible) ──sync────────────┘
+//!                                             └──fail_sync──> SyncFailed (visible until a power cut, then lost)
 //! ```
 //!
-//! A power cut splits everything that is not durable into sectors, and each sector has its own fate. A sector that
-//! stays *readable* counts as written in the next life: the next sync makes it durable, but another power cut may lose
-//! it.
+//! A power cut splits the writes in the stages `InFlight` and `Written` into sectors, and decides separately whether
+//! each sector is kept, lost, or only *readable*. A readable sector is in the stage `Written` after the restart: the
+//! next sync makes it durable, but another power cut may lose it first.
 
 use crate::disk::fault::{CrashOutcome, CrashOutcomes};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +42,7 @@ impl PendingWrite {
     }
 }
 
-/// The contents of one file. Its names are kept elsewhere.
+/// The contents of one file. The file's name is kept in `Namespace`.
 #[derive(Clone, Debug)]
 pub(crate) struct FileContents {
     sector_bytes: usize,
@@ -64,12 +67,12 @@ impl FileContents {
         self.visible.len()
     }
 
-    /// What a read would return if no sector were unreadable.
+    /// Returns the bytes that reads see, including those of sectors that are marked unreadable.
     pub(crate) fn visible(&self) -> &[u8] {
         &self.visible
     }
 
-    /// Makes the file at least this long. The new part reads as zeros.
+    /// Grows the file to at least `size_bytes`. The new part reads as zeros.
     pub(crate) fn extend(&mut self, size_bytes: usize) {
         if self.visible.len() < size_bytes {
             self.visible.resize(size_bytes, 0);
@@ -100,7 +103,7 @@ impl FileContents {
         });
     }
 
-    /// The write reached the cache: it can be read, but is not durable.
+    /// Completes the write `number` into the cache: its bytes can be read, but are not durable.
     pub(crate) fn finish_write(&mut self, number: u64) {
         let Some(at) = self
             .pending
@@ -115,7 +118,7 @@ impl FileContents {
         self.make_visible(range, &bytes);
     }
 
-    /// The write reached the medium: it is durable, and can be read.
+    /// Completes the write `number` onto the medium: its bytes are durable, and can be read.
     pub(crate) fn finish_durable(&mut self, number: u64) {
         let Some(at) = self
             .pending
@@ -130,7 +133,8 @@ impl FileContents {
         self.supersede(&pending.range());
     }
 
-    /// Drops the sectors of earlier writes that `range` overwrites and that were never made durable.
+    /// Drops the sectors of earlier pending writes that overlap `range`, which has just been overwritten durably.
+    /// Writes that are still in flight are left alone.
     fn supersede(&mut self, range: &Range<usize>) {
         let (start, end, sector_bytes) = (range.start, range.end, self.sector_bytes);
         let is_left = |offset: usize, length: usize| offset + length <= start || end <= offset;
@@ -175,7 +179,7 @@ impl FileContents {
         }
     }
 
-    /// A sync failed: written bytes stay readable, but will never be durable.
+    /// Handles a failed sync. The bytes that were written but not synced stay readable, but will never become durable.
     pub(crate) fn fail_sync(&mut self) {
         for pending in &mut self.pending {
             if pending.stage == WriteStage::Written {
@@ -184,7 +188,8 @@ impl FileContents {
         }
     }
 
-    /// Cuts the power. The judge gives the fate of the length first, then of each sector, in the order of the writes.
+    /// Simulates a power cut. `outcomes` first decides about the file's length, if its growth is not durable. It then
+    /// decides about each pending sector, in the order of the writes.
     pub(crate) fn crash(&mut self, outcomes: &mut CrashOutcomes) {
         let mut size = self.durable.len();
         if self.visible.len() > size {
@@ -198,7 +203,7 @@ impl FileContents {
             }
         }
         if self.pending.is_empty() && size == self.visible.len() {
-            // Everything visible is durable. This is so for most files, most of the time.
+            // The power cut changes no bytes. This is the common case.
             return;
         }
         let mut readable: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
@@ -236,7 +241,8 @@ impl FileContents {
         }
     }
 
-    /// How many sectors and lengths a power cut would decide about now.
+    /// Returns how many outcomes a power cut would need now: one for each undecided sector, and one for the length if
+    /// its growth is not durable.
     pub(crate) fn undecided_count(&self) -> usize {
         let sectors = self
             .pending
@@ -248,7 +254,7 @@ impl FileContents {
             + usize::from(self.visible.len() > self.durable.len())
     }
 
-    /// Changes one bit on the medium, for all reads from now on.
+    /// Flips one bit in both the visible and the durable bytes.
     pub(crate) fn flip_bit(&mut self, offset: usize, bit: u32) {
         for bytes in [&mut self.visible, &mut self.durable] {
             if let Some(byte) = bytes.get_mut(offset) {
@@ -257,7 +263,8 @@ impl FileContents {
         }
     }
 
-    /// Replaces bytes on the medium, as a replaced or misdirected sector does.
+    /// Replaces both the visible and the durable bytes at `offset`, to simulate a replaced sector or a misdirected
+    /// write.
     pub(crate) fn overwrite(&mut self, offset: usize, bytes: &[u8]) {
         for target in [&mut self.visible, &mut self.durable] {
             if let Some(range) = target.get_mut(offset..offset + bytes.len()) {
@@ -266,13 +273,13 @@ impl FileContents {
         }
     }
 
-    /// Makes reads of this range fail until it is written again.
+    /// Makes reads of the sectors in `range` fail until those sectors are written again.
     pub(crate) fn fail_reads(&mut self, range: Range<usize>) {
         let sectors = range.start / self.sector_bytes..range.end.div_ceil(self.sector_bytes);
         self.unreadable.extend(sectors);
     }
 
-    /// Cuts the file to this length on the medium.
+    /// Truncates both the visible and the durable bytes to `size_bytes`.
     pub(crate) fn truncate(&mut self, size_bytes: usize) {
         self.visible.truncate(size_bytes);
         self.durable.truncate(size_bytes);
@@ -286,7 +293,7 @@ impl FileContents {
         self.visible[range].copy_from_slice(bytes);
     }
 
-    /// Makes the visible bytes in `range` durable, and the length that they need.
+    /// Makes the visible bytes in `range` durable, and extends the durable length to cover them.
     fn make_durable(&mut self, range: Range<usize>) {
         if self.durable.len() < range.end {
             self.durable.resize(range.end, 0);

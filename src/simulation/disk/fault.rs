@@ -1,47 +1,48 @@
-//! What goes wrong on a virtual disk, and when. Faults are planned per operation, drawn from a seed or chosen by a
-//! test.
+//! Describes the faults of a virtual disk: which operations fail, and which data a power cut loses. Faults are drawn
+//! from a seed, or chosen by a test.
 //!
-//! The operations of one life are counted from 0. A [`FaultPlan`] says which of them fail, and how. A [`CrashLoss`]
-//! says what a power cut leaves of the writes that were not durable.
+//! The disk numbers its operations from 0, and starts again after each restart of the process that uses it. A
+//! [`FaultPlan`] says which of these operations fail, and how. A [`CrashLoss`] says what a power cut leaves of the
+//! writes that were not durable.
 
 use margay_types::Random;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A fault of one operation.
+/// A way in which one operation of a virtual disk goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The power fails during the operation. Every later operation of this life fails.
+    /// The power fails during the operation. All later operations fail too, until the disk is restarted.
     Crash,
-    /// The operation fails with an I/O error. If a sync fails, the bytes that it should have made durable stay
-    /// readable and never become durable, because the kernel marks such pages clean.
+    /// The operation fails with an I/O error. If a sync fails, the bytes that it should have made durable stay readable
+    /// but never become durable, because a real kernel marks such pages clean.
     Error,
     /// The write is refused because the disk is full.
     Full,
-    /// The write stops after this many bytes, and reports that.
+    /// The write stops after this many bytes, and reports the shorter length.
     Short(usize),
     /// The write reports success, but nothing is written.
     Lost,
-    /// The write reports success, but its bytes are written this many bytes after the right place.
+    /// The write reports success, but its bytes land this many bytes after the requested offset.
     Misdirected(u64),
-    /// The operation takes this much longer.
+    /// The operation succeeds, but takes this much longer than usual.
     Slow(Duration),
 }
 
-/// The faults of one life, by operation.
+/// The faults that a disk will have until its next restart, by the number of the operation.
 #[derive(Clone, Debug, Default)]
 pub struct FaultPlan {
     faults: BTreeMap<u64, Fault>,
 }
 
 impl FaultPlan {
-    /// A plan without faults.
+    /// Returns a plan without faults.
     #[must_use]
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// A plan in which the power fails at operation `at`.
+    /// Returns a plan in which the power fails during operation number `at`.
     #[must_use]
     pub fn crash_at(at: u64) -> Self {
         Self::none().with(at, Fault::Crash)
@@ -54,33 +55,33 @@ impl FaultPlan {
         self
     }
 
-    /// The fault of operation `at`, if it has one.
+    /// Returns the fault of operation number `at`, if it has one.
     #[must_use]
     pub fn fault(&self, at: u64) -> Option<Fault> {
         self.faults.get(&at).copied()
     }
 }
 
-/// What a power cut does to one sector, name or length that was not durable.
+/// The effect of a power cut on one item that was not durable: a sector, a file name, or a file's length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashOutcome {
-    /// The new bytes were already on the disk.
+    /// The change had already reached the disk, and is durable.
     Kept,
-    /// The old bytes are still there.
+    /// The change is lost, and the disk has the old contents.
     Lost,
-    /// The next life reads the new bytes, but they are not durable. Without a sync, the next power cut may lose them.
+    /// The change is visible after the restart, but is not durable. Without a sync, the next power cut may lose it.
     Readable,
 }
 
-/// The fates of everything that was not durable at a power cut: sectors, names and lengths, in the order of their
-/// writes.
+/// Decides the outcome of each item that was not durable at a power cut. The items are numbered in a fixed order: first
+/// the names, then for each file its length and its sectors, in the order of the writes.
 #[derive(Clone, Debug)]
 pub enum CrashLoss {
-    /// The same fate for all.
+    /// All items have this outcome.
     All(CrashOutcome),
-    /// Item k is kept if bit k is set, and lost otherwise. Items after the first 64 follow bit 63.
+    /// Item `k` is kept if bit `k` is set, and lost otherwise. Items after the first 64 follow bit 63.
     Mask(u64),
-    /// Each fate is drawn from this seed.
+    /// Each outcome is drawn at random from this seed.
     Drawn(u64),
 }
 
@@ -101,7 +102,7 @@ impl CrashLoss {
     }
 }
 
-/// Gives the fates of a loss, one after the other.
+/// Yields the outcomes that a `CrashLoss` prescribes, one item after the other.
 #[derive(Debug)]
 pub(crate) struct CrashOutcomes {
     loss: CrashLoss,

@@ -1,4 +1,5 @@
-//! A write in flight: how it will end, and what the log is told then.
+//! Describes the writes that a virtual disk has started but not completed. The outcome of a write is decided when it
+//! starts, and reported when its simulated latency has passed.
 
 use crate::disk::namespace::FileId;
 use margay_engine::storage::disk::WriteToken;
@@ -6,28 +7,29 @@ use margay_types::ShardId;
 use std::io;
 use std::time::Duration;
 
-/// How a write that has begun will end.
+/// How a write that has started will end.
 #[derive(Clone, Debug)]
 pub(crate) enum WriteOutcome {
-    /// Its bytes arrive in the file.
+    /// The bytes reach the file.
     Written {
-        /// The file that they arrive in.
+        /// The file that is written.
         file: FileId,
         /// The number of the pending write in that file.
         number: u64,
         /// The byte count that the write reports.
         reported: usize,
     },
-    /// The write reports success, but nothing arrives.
+    /// The write reports success, but nothing is written.
     Lost {
         /// The byte count that the write reports.
         reported: usize,
     },
-    /// The write reports this error. The next power cut decides what it left on the disk, if anything.
+    /// The write fails with this error. If it has left bytes pending in the file, the next power cut decides whether
+    /// they stay.
     Failed(io::ErrorKind),
 }
 
-/// A durable write under way.
+/// A durable write that has not completed yet. It completes at the virtual time `due`.
 #[derive(Clone, Debug)]
 pub(crate) struct InFlightWrite {
     pub(crate) shard: ShardId,
@@ -36,12 +38,12 @@ pub(crate) struct InFlightWrite {
     pub(crate) outcome: WriteOutcome,
 }
 
-/// The end of a durable write, as the driver passes it on to the log.
+/// The result of a durable write, which the simulator passes to the shard that started the write.
 #[derive(Debug)]
 pub struct Completion {
-    /// The shard whose handle began the write.
+    /// The shard whose disk handle started the write.
     pub shard: ShardId,
-    /// The token that the shard gave to the write.
+    /// The token with which the shard identifies the write.
     pub token: WriteToken,
     /// The number of bytes written, or the error.
     pub result: io::Result<usize>,

@@ -1,9 +1,12 @@
-//! A virtual disk that crashes, tears writes, lies and decays.
+//! A virtual disk in memory, with the faults of a real one: power cuts, torn writes, writes that falsely report
+//! success, and corrupted data.
 //!
 //! ```text
-//!   shards ──> virtual_disk ──> state ──┬── names, contents    what is visible, and what is durable
-//!                   │                   ├── flight             writes under way
-//!                 tasks                 └── fault              what goes wrong, and what a power cut leaves
+//!   shards ──> virtual_disk ──> state ──┬── namespace, contents   names and bytes, both visible and durable
+//!                   │                   ├── in_flight_write       writes that have not completed
+//!                   │                   ├── fault                 failing operations, and losses at a power cut
+//!                   │                   └── options               size and speed
+//!                   └── tasks                                     runs the futures that use the disk
 //! ```
 
 pub(crate) mod contents;

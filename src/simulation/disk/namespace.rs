@@ -1,18 +1,19 @@
-//! The names of a virtual file system: those that are visible, and those that are durable.
+//! Models the file and directory names of a virtual disk, so that a power cut can undo a creation or a removal.
 //!
-//! A change to a name is durable only after its directory was synced. Until then, a power cut decides about each
-//! change separately.
+//! The disk has a set of *visible* names, which operations see, and a set of *durable* names. A change to a name
+//! becomes durable when its directory is synced. A power cut decides separately about each change that is not durable
+//! yet.
 
 use crate::disk::fault::{CrashOutcome, CrashOutcomes};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Identifies a file, whatever its paths are.
+/// Identifies a file independently of its path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FileId(pub(crate) usize);
 
-/// The kind of thing that a name refers to.
+/// The file or directory that a name refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Entry {
     File(FileId),
@@ -62,7 +63,7 @@ impl Namespace {
         Ok(())
     }
 
-    /// The names in `directory`, sorted.
+    /// Returns the names in `directory`, sorted.
     pub(crate) fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
         if !matches!(self.visible.get(directory), Some(Entry::Directory)) && !is_root(directory) {
             return Err(io::ErrorKind::NotFound.into());
@@ -85,7 +86,8 @@ impl Namespace {
             .extend(seen.map(|(path, node)| (path.clone(), *node)));
     }
 
-    /// Cuts the power. Each change that is not durable gets its own fate, in the order of the paths.
+    /// Simulates a power cut. Each change that is not durable takes the next outcome from `outcomes`, in the order of
+    /// the paths.
     pub(crate) fn crash(&mut self, outcomes: &mut CrashOutcomes) {
         let mut changed: Vec<PathBuf> = Vec::new();
         for path in self.visible.keys().chain(self.durable.keys()) {
@@ -105,7 +107,7 @@ impl Namespace {
         self.drop_orphans();
     }
 
-    /// The ids of all files that have a name.
+    /// Returns the ids of all files that have a visible name.
     pub(crate) fn files(&self) -> impl Iterator<Item = FileId> + '_ {
         self.visible.values().filter_map(|node| match node {
             Entry::File(id) => Some(*id),

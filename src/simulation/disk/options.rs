@@ -1,29 +1,31 @@
-//! The size, the speed and the seed of a virtual disk.
+//! Defines the options of a virtual disk.
 
 use margay_engine::storage::FileAccess;
 use std::time::Duration;
 
-/// Size, speed and seed of a virtual disk.
+/// The size, speed, behaviour and random seed of a virtual disk.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskOptions {
-    /// The seed for everything that no plan decides.
+    /// The seed for the disk's own random choices: the latencies, and the order in which tasks are polled.
     pub seed: u64,
     /// The unit that a power cut keeps or loses as a whole: 512 bytes or 4 KiB.
     pub sector_bytes: usize,
-    /// The most that the lengths of all files may add up to.
+    /// The limit on the sum of the lengths of all files.
     pub capacity_bytes: u64,
-    /// Shortest time that an operation takes.
+    /// The shortest time that an operation takes.
     pub latency_min: Duration,
-    /// Longest time that an operation takes. If it differs from the shortest, operations may overtake each other.
+    /// The longest time that an operation takes without a fault. If it exceeds `latency_min`, operations may complete
+    /// out of order.
     pub latency_max: Duration,
-    /// In a buffered file, a durable write that fails can be read until the power fails.
+    /// Whether files use direct or buffered I/O. With buffered I/O, the bytes of a durable write that failed with an
+    /// I/O error can be read until the next power cut.
     pub access: FileAccess,
-    /// Whether room can be reserved without writing it.
+    /// Whether the disk supports allocating space for a file without writing it.
     pub can_allocate: bool,
 }
 
 impl Default for DiskOptions {
-    /// Fast, and large enough for a test.
+    /// Returns the options of a disk with 1 GiB and no latency, which is enough for a test.
     fn default() -> Self {
         Self {
             seed: 0,

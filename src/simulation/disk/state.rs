@@ -1,4 +1,11 @@
-//! The state of a virtual disk: its files and names, the writes under way, the time, and the planned faults.
+//! Holds the state behind the handles of a virtual disk: its files and names, the writes in flight, its clock, and the
+//! planned faults.
+//!
+//! The disk outlives the simulated processes that use it. `process_epoch` counts those processes, and operations with
+//! the epoch of an earlier process fail. A planned power failure sets `is_dead`, which makes all operations fail until
+//! the next process starts.
+//!
+//! An ordinary write reaches only the cache, and needs a sync. A *durable* write is on the medium when it completes.
 
 use crate::disk::contents::FileContents;
 use crate::disk::fault::{CrashLoss, Fault, FaultPlan};
@@ -20,7 +27,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// The state of one disk, over all its lives.
+/// The state of one disk, which persists across the restarts of its node.
 pub(crate) struct DiskState {
     pub(crate) options: DiskOptions,
     pub(crate) process_epoch: u64,
@@ -36,7 +43,7 @@ pub(crate) struct DiskState {
     write_count: u64,
     pub(crate) written_bytes: u64,
     pub(crate) busy_shards: u32,
-    /// The limits that its node was told.
+    /// The limits on IOPS and bandwidth that the node is configured with.
     pub(crate) budget: Option<Arc<DiskBudget>>,
     pub(crate) memory: Option<MemoryUse>,
     random: Random,
@@ -84,7 +91,8 @@ impl DiskState {
         }
     }
 
-    /// Counts an operation. Fails if this life is over, or ends with this operation.
+    /// Counts the start of an operation, and returns its planned fault. Fails if the process with `process_epoch` has
+    /// ended, or if the power is off or fails during this operation.
     pub(crate) fn begin(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
         let fault = self.count(process_epoch)?;
         if self.is_dead {
@@ -94,8 +102,8 @@ impl DiskState {
         }
     }
 
-    /// Counts an operation that writes. It does not fail if the power goes off during it, because parts of the write
-    /// may still arrive.
+    /// Counts the start of a write, and returns its planned fault. Unlike `begin`, this succeeds if the power fails
+    /// during the operation, because parts of the write may still reach the disk.
     pub(crate) fn begin_write(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
         self.count(process_epoch)
     }
@@ -114,7 +122,7 @@ impl DiskState {
         Ok(fault)
     }
 
-    /// When an operation that begins now will end.
+    /// Draws the time at which an operation that starts now will end.
     pub(crate) fn due(&mut self, fault: Option<Fault>) -> Duration {
         let DiskOptions {
             latency_min,
@@ -134,7 +142,7 @@ impl DiskState {
         self.now + latency_min + slow + Duration::from_nanos(drawn)
     }
 
-    /// Starts a write, and says how it will end.
+    /// Starts a write, and returns how it will end.
     pub(crate) fn start_write(
         &mut self,
         file: FileId,
@@ -177,7 +185,7 @@ impl DiskState {
         }
     }
 
-    /// Ends a write that is not durable.
+    /// Completes an ordinary write: its bytes become readable, but not durable. Returns the result to report.
     pub(crate) fn finish_write(&mut self, outcome: WriteOutcome) -> io::Result<usize> {
         match outcome {
             WriteOutcome::Written {
@@ -248,7 +256,8 @@ impl DiskState {
         Ok(())
     }
 
-    /// Makes a range read as zeros. A power cut may bring some of the old bytes back.
+    /// Punches a hole, so that the range reads as zeros. Until the next sync, a power cut may bring some of the old
+    /// bytes back.
     pub(crate) fn punch(&mut self, file: FileId, offset: usize, size: usize) {
         self.write_count += 1;
         let contents = &mut self.files[file.0];
@@ -287,7 +296,7 @@ impl DiskState {
         in_flight.chain(self.next_timer()).min()
     }
 
-    /// When the next waiting future can go on.
+    /// Returns the earliest time for which a `DiskTimer` is waiting.
     pub(crate) fn next_timer(&self) -> Option<Duration> {
         self.waiting.iter().map(|(due, _)| *due).min()
     }
@@ -301,7 +310,7 @@ impl DiskState {
         self.end_process();
     }
 
-    /// Ends the process. The power stays on, so writes in flight reach the cache.
+    /// Ends the process without a power cut, so the writes in flight still reach the cache.
     pub(crate) fn kill(&mut self) {
         for write in std::mem::take(&mut self.in_flight) {
             let _unreported = self.finish_write(write.outcome);
@@ -320,7 +329,7 @@ impl DiskState {
     }
 }
 
-/// Waits until the disk's clock reaches `due`, or the life is over.
+/// A future that completes when the disk's clock reaches `due`, or when the power fails.
 pub(crate) struct DiskTimer {
     pub(crate) state: Rc<RefCell<DiskState>>,
     pub(crate) due: Duration,
@@ -339,12 +348,12 @@ impl Future for DiskTimer {
     }
 }
 
-/// The error of every operation after the end of its life.
+/// Returns the error with which operations fail after a power failure, or after their process has ended.
 pub(crate) fn power_is_off() -> io::Error {
     io::Error::other("the power is off")
 }
 
-/// Offsets fit into `usize`, because the files are kept in memory.
+/// Converts a file offset to `usize`. Offsets fit, because the files are kept in memory.
 pub(crate) fn to_usize(offset_bytes: u64) -> usize {
     usize::try_from(offset_bytes).expect("files of a virtual disk fit in memory")
 }

@@ -1,7 +1,8 @@
-//! A small deterministic executor: a set of tasks, polled in an order that a seed decides.
+//! A small single-threaded executor for the futures that use a virtual disk.
 //!
-//! It has no threads, and no queues between tasks. A waker only raises a flag. The driver of the world polls the tasks
-//! whose flags are up until none is left, then advances the time and polls again.
+//! A simulated run must be repeatable, but should not rely on one particular order of tasks. The executor therefore
+//! polls its tasks in a random order that a seed determines. It has no run queue: a waker only sets the flag of its
+//! task. The simulator polls the flagged tasks until no flag is set, then advances the virtual time and polls again.
 
 use margay_types::Random;
 use std::future::Future;
@@ -10,20 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// A task that ends by itself, or is dropped with its owner.
+/// A future that the executor polls until it completes, or until the executor drops it.
 pub type Task = Pin<Box<dyn Future<Output = ()>>>;
 
-/// Raised when a task can go on.
+/// The waker of a task: a flag that is set when the task should be polled.
 #[derive(Debug)]
 pub(crate) struct WakeFlag(AtomicBool);
 
 impl WakeFlag {
-    /// A flag that is already up, because a new task needs its first poll.
+    /// Returns a flag that is already set, because a new task needs a first poll.
     pub(crate) fn raised() -> Arc<Self> {
         Arc::new(Self(AtomicBool::new(true)))
     }
 
-    /// Lowers the flag. Returns whether it was up.
+    /// Clears the flag, and returns whether it was set.
     pub(crate) fn take(&self) -> bool {
         self.0.swap(false, Ordering::Relaxed)
     }
@@ -35,20 +36,20 @@ impl Wake for WakeFlag {
     }
 }
 
-/// A task, and the flag that its waker raises.
+/// A task, and the flag that its waker sets.
 struct TaskSlot {
     task: Task,
     flag: Arc<WakeFlag>,
 }
 
-/// The tasks of one life of a disk.
+/// The tasks that one simulated process runs on a virtual disk.
 pub struct Tasks {
     slots: Vec<TaskSlot>,
     random: Random,
 }
 
 impl Tasks {
-    /// An empty set. `seed` decides the order of the polls.
+    /// Creates an executor without tasks. `seed` determines the order of the polls.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {
@@ -57,7 +58,7 @@ impl Tasks {
         }
     }
 
-    /// Adds a task. It is polled in the next turn.
+    /// Adds a task. The next call of `turn` polls it.
     pub fn push(&mut self, task: Task) {
         self.slots.push(TaskSlot {
             task,
@@ -65,18 +66,18 @@ impl Tasks {
         });
     }
 
-    /// Drops all tasks, because their owner is gone.
+    /// Drops all tasks, for example because their process has ended.
     pub fn clear(&mut self) {
         self.slots.clear();
     }
 
-    /// How many tasks have not ended.
+    /// Returns the number of tasks that have not completed.
     #[must_use]
     pub fn count(&self) -> usize {
         self.slots.len()
     }
 
-    /// Polls once every task that can go on. Returns whether there was one.
+    /// Polls each new or woken task once, in random order. Returns whether any task was polled.
     pub fn turn(&mut self) -> bool {
         let mut order: Vec<usize> = (0..self.slots.len()).collect();
         self.random.shuffle(&mut order);

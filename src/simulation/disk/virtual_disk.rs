@@ -1,22 +1,25 @@
-//! A virtual disk that crashes, tears writes, lies and decays, all drawn from a seed. It is the simulator's
-//! [`storage::Disk`](Disk).
+//! Implements [`storage::Disk`](Disk) in memory for the simulator, with power cuts, torn writes, writes that falsely
+//! report success, and corrupted data.
 //!
-//! Nothing happens by itself. Each operation is queued with the time at which it ends. The driver advances time
-//! ([`VirtualDisk::advance`]), polls the tasks ([`VirtualDisk::turn`]) and takes completed durable writes
-//! ([`VirtualDisk::take_completions`]). A disk survives power cuts. Each start of the process that uses it is one
-//! *life*, with its own handle:
+//! The disk is deterministic, so that a failure can be repeated from its seed. It does nothing by itself: each
+//! operation is queued with the virtual time at which it ends. The caller advances the time ([`VirtualDisk::advance`]),
+//! polls the tasks ([`VirtualDisk::turn`]), and collects the results of durable writes
+//! ([`VirtualDisk::take_completions`]). A *durable* write is one that needs no separate sync.
+//!
+//! The disk outlives the simulated processes that use it. Each process gets a new handle, and the operations of older
+//! handles fail:
 //!
 //! ```text
-//!   VirtualDisk::new ──> life 1 ──crash(loss)──> life 2 ──crash(loss)──> ...
-//!                          │ operation n has Fault::Crash: it fails, and so does every later one of this life
+//!   VirtualDisk::new ──> process 1 ──crash(loss)──> process 2 ──crash(loss)──> ...
+//!                          └ if operation n has Fault::Crash, it and all later operations of this process fail
 //! ```
 //!
 //! Invariants:
-//! * Equal seeds, plans and calls give equal bytes, completions and errors.
-//! * A durable write whose completion was taken survives every power cut, unless its fault was *lost* or
-//!   *misdirected*. A write whose completion was not taken is in flight: after the cut, any of its sectors may be
-//!   there.
-//! * For everything that was written but not synced, the power cut decides what remains. This includes names and
+//! * Equal seeds, fault plans and calls give equal bytes, completions and errors.
+//! * A durable write whose successful completion was taken survives every power cut, unless it had the fault `Lost` or
+//!   `Misdirected`. A write whose completion was not taken is still in flight, and a power cut may keep any of its
+//!   sectors.
+//! * A power cut decides what remains of everything that was written but not synced. This includes file names and file
 //!   lengths.
 
 use crate::disk::contents::FileContents;
@@ -47,7 +50,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VirtualFile(FileId);
 
-/// The handle that one life has of a virtual disk.
+/// A handle through which one simulated process uses a virtual disk. Clones refer to the same disk.
 #[derive(Clone)]
 pub struct VirtualDisk {
     state: Rc<RefCell<DiskState>>,
@@ -57,7 +60,7 @@ pub struct VirtualDisk {
 }
 
 impl VirtualDisk {
-    /// A blank disk, in its first life.
+    /// Creates an empty disk, and returns the handle for its first process.
     #[must_use]
     pub fn new(options: DiskOptions) -> Self {
         Self::of(DiskState::new(options))
@@ -74,7 +77,7 @@ impl VirtualDisk {
         }
     }
 
-    /// The handle of one of the shards that share the disk. Its durable writes complete under this shard's number.
+    /// Returns a handle for one of the shards that share the disk. The completions of its durable writes carry `shard`.
     #[must_use]
     pub fn of_shard(&self, shard: ShardId) -> Self {
         Self {
@@ -83,42 +86,44 @@ impl VirtualDisk {
         }
     }
 
-    /// Sets the faults of this life, counted from its operation 0.
+    /// Replaces the planned faults of the current process. The plan counts operations from the start of that process.
     pub fn set_plan(&self, plan: FaultPlan) {
         self.state.borrow_mut().plan = plan;
     }
 
-    /// From now on this many other shards book each chore all the time, so every booked pause waits for theirs.
+    /// Simulates `count` more shards that do background I/O all the time. The shards of a node share a rate limit for
+    /// such I/O, so each pause that a real shard books is delayed by `count` pauses of the same length.
     pub fn set_busy_shards(&self, count: u32) {
         self.state.borrow_mut().busy_shards = count;
     }
 
-    /// How many operations this life has begun.
+    /// Returns the number of operations that the current process has started.
     #[must_use]
     pub fn operation_count(&self) -> u64 {
         self.state.borrow().operation_count
     }
 
-    /// Bytes written in all lives.
+    /// Returns the number of bytes that all processes have written to the disk.
     #[must_use]
     pub fn written_bytes(&self) -> u64 {
         self.state.borrow().written_bytes
     }
 
-    /// The lengths of all files together, in bytes.
+    /// Returns the sum of the lengths of all files, in bytes.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.state.borrow().used_bytes()
     }
 
-    /// Whether this life is over, by a planned crash or by [`Self::crash`].
+    /// Returns whether this handle's process has ended, for example by a planned power failure or by [`Self::crash`].
     #[must_use]
     pub fn is_crashed(&self) -> bool {
         let state = self.state.borrow();
         state.is_dead || state.process_epoch != self.process_epoch
     }
 
-    /// How many sectors and lengths a power cut would decide about now. Names are not counted.
+    /// Returns the number of sectors and file lengths whose outcome a power cut would have to decide now. File names
+    /// are not counted.
     #[must_use]
     pub fn undecided_count(&self) -> usize {
         self.state
@@ -129,14 +134,15 @@ impl VirtualDisk {
             .sum()
     }
 
-    /// Cuts the power if it is still on, decides by `loss` what remains, and starts the next life. Returns the handle
-    /// of the new life; older handles fail from now on.
+    /// Cuts the power if it is still on, and restarts the disk. `loss` decides what remains of the data that was not
+    /// durable. Returns the handle for the next process. The operations of older handles fail from then on.
     #[must_use]
     pub fn crash(&self, loss: &CrashLoss) -> Self {
         self.next_process(|state| state.crash(loss))
     }
 
-    /// Starts the next life without a power cut: what was written can be read, and is no more durable than before.
+    /// Ends the process without a power cut, and returns the handle for the next process. All written data stays
+    /// readable, but data that was not durable does not become durable.
     #[must_use]
     pub fn kill(&self) -> Self {
         self.next_process(DiskState::kill)
@@ -157,40 +163,40 @@ impl VirtualDisk {
         }
     }
 
-    /// Drops all tasks. They hold handles of the disk, and the disk holds them: without this call, the memory is never
-    /// freed.
+    /// Drops all tasks. The tasks hold handles of the disk, and the disk holds the tasks, so this reference cycle would
+    /// otherwise leak the disk's memory.
     pub fn drop_tasks(&self) {
         let spawned = std::mem::take(&mut self.state.borrow_mut().spawned);
         drop(spawned);
         self.tasks.borrow_mut().clear();
     }
 
-    /// A second disk with the same bytes, names and writes in flight, so that a test can continue from this point in
-    /// several ways. Tasks and waiting futures are not copied.
+    /// Returns an independent copy of the disk with the same bytes, names and writes in flight, so that a test can
+    /// continue from this point in several ways. Tasks and waiting futures are not copied.
     #[must_use]
     pub fn fork(&self) -> Self {
         Self::of(self.state.borrow().fork())
     }
 
-    /// The time of the last [`Self::advance`].
+    /// Returns the disk's virtual time, which the last [`Self::advance`] has set.
     #[must_use]
     pub fn now(&self) -> Duration {
         self.state.borrow().now
     }
 
-    /// Advances the time, and wakes the futures that waited for it.
+    /// Advances the disk's virtual time to `now`, and wakes the futures that were waiting for that time.
     pub fn advance(&self, now: Duration) {
         let woken = self.state.borrow_mut().advance(now);
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// When the next operation or pause ends; `None` if nothing is under way.
+    /// Returns the virtual time at which the next operation or pause ends, or `None` if none is in progress.
     #[must_use]
     pub fn next_event(&self) -> Option<Duration> {
         self.state.borrow().next_event()
     }
 
-    /// Polls tasks until none can go on. Returns whether any could.
+    /// Polls the tasks until none can make progress. Returns whether any task was polled.
     pub fn turn(&self) -> bool {
         let mut worked = false;
         loop {
@@ -204,17 +210,17 @@ impl VirtualDisk {
         }
     }
 
-    /// Takes the durable writes that have ended by now, in the order in which they ended.
+    /// Completes the durable writes that are due by now, and returns their results in the order in which they ended.
     #[must_use]
     pub fn take_completions(&self) -> Vec<Completion> {
         self.state.borrow_mut().take_completions()
     }
 
-    /// Drives the tasks and this future until the future ends, and advances the time from event to event. Completions
-    /// of durable writes stay queued.
+    /// Runs `future` to completion, together with the disk's tasks, and advances the time whenever all of them wait.
+    /// The completions of durable writes stay queued.
     ///
     /// # Panics
-    /// If the future waits for something that no operation will bring.
+    /// Panics if the future waits although no operation or pause that could wake it is in progress.
     pub fn run<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
         let flag = WakeFlag::raised();
@@ -234,7 +240,7 @@ impl VirtualDisk {
         }
     }
 
-    /// Changes one bit of a file on the medium. This does not count as an operation.
+    /// Flips one bit of a file on the medium. This does not count as an operation.
     pub fn flip_bit(&self, path: &Path, offset_bytes: u64, bit: u32) -> io::Result<()> {
         self.corrupt(path, |contents| {
             contents.flip_bit(to_usize(offset_bytes), bit)
@@ -248,18 +254,18 @@ impl VirtualDisk {
         })
     }
 
-    /// Makes reads of this part of a file fail until it is written again.
+    /// Makes reads of the sectors in `range` fail until those sectors are written again.
     pub fn fail_reads(&self, path: &Path, range: Range<u64>) -> io::Result<()> {
         let range = to_usize(range.start)..to_usize(range.end);
         self.corrupt(path, |contents| contents.fail_reads(range))
     }
 
-    /// Cuts the file to this length on the medium.
+    /// Truncates a file on the medium to `size_bytes`.
     pub fn truncate(&self, path: &Path, size_bytes: u64) -> io::Result<()> {
         self.corrupt(path, |contents| contents.truncate(to_usize(size_bytes)))
     }
 
-    /// Removes a file, durably.
+    /// Removes a file and syncs its directory, so that no power cut brings the file back.
     pub fn lose_file(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
         state.names.remove(path)?;
@@ -269,24 +275,25 @@ impl VirtualDisk {
         Ok(())
     }
 
-    /// What a read of the whole file would return, without counting as an operation.
+    /// Returns the visible bytes of a whole file. This does not count as an operation.
     pub fn bytes(&self, path: &Path) -> io::Result<Vec<u8>> {
         let state = self.state.borrow();
         let FileId(at) = state.names.file(path)?;
         Ok(state.files[at].visible().to_vec())
     }
 
-    /// Sets the most that the lengths of all files may add up to.
+    /// Sets the limit on the sum of the lengths of all files.
     pub fn set_capacity_bytes(&self, capacity_bytes: u64) {
         self.state.borrow_mut().options.capacity_bytes = capacity_bytes;
     }
 
-    /// From now on the node uses this much memory, in all its lives and whatever it holds. `None`: it has no limit.
+    /// Sets the memory usage that the node measures, regardless of the data that it really holds. The value persists
+    /// across restarts. `None` means that the node has no memory limit.
     pub fn set_memory(&self, memory: Option<MemoryUse>) {
         self.state.borrow_mut().memory = memory;
     }
 
-    /// The settings `disk.iops` and `disk.bandwidth`, from the next start on.
+    /// Sets the values of the settings `disk.iops` and `disk.bandwidth`. They take effect at the node's next start.
     pub fn set_limits(&self, iops: Option<u64>, bytes_per_second: Option<u64>) {
         self.state.borrow_mut().budget = DiskBudget::new(iops, bytes_per_second).map(Arc::new);
     }
@@ -298,7 +305,8 @@ impl VirtualDisk {
         Ok(())
     }
 
-    /// Counts one operation and waits until it ends. Returns the planned fault, if the caller has to apply it.
+    /// Counts an operation, and waits for its latency. Fails if the power is off, or if the planned fault is `Error` or
+    /// `Full`. Returns any other planned fault, which the caller has to apply.
     async fn run_operation(&self) -> io::Result<Option<Fault>> {
         let (due, fault) = {
             let mut state = self.state.borrow_mut();
@@ -343,7 +351,7 @@ impl Disk for VirtualDisk {
         token: WriteToken,
     ) {
         let mut state = self.state.borrow_mut();
-        // A life that is over receives no completions, because its process is gone.
+        // A process that has ended gets no completion, so the write is ignored.
         let Ok(fault) = state.begin_write(self.process_epoch) else {
             return;
         };
@@ -435,7 +443,8 @@ impl Disk for VirtualDisk {
                 Ok(())
             }
             Err(error) => {
-                // A power cut during a sync leaves the fates open. A reported error decides them.
+                // If the power failed during the sync, `crash` decides later which sectors stay. If the sync reported
+                // an error instead, the written bytes never become durable.
                 if !is_over {
                     contents.fail_sync();
                 }

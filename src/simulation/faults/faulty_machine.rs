@@ -1,10 +1,13 @@
-//! A machine with one mistake of its author, and with a state as large as the world wants.
+//! A state machine with a deliberate bug and a state of configurable size. It tests how Margay copes with faulty
+//! machines and with large states.
 //!
-//! It counts as `bench` does, so the same model can judge its answers. Its options, a [`MistakePlan`], say what is
-//! wrong with it and where: on all replicas, as with a mistake in the code, or on one, as when memory or a processor
-//! fails. For the first `COMMANDS_BEFORE_MISTAKE` commands it works.
+//! The machine counts commands as the built-in machine `bench` does, so the same model can check its outputs. Its
+//! options, a [`MistakePlan`], say which bug (*mistake*) it has, and where. A mistake on all replicas simulates a bug
+//! in the code, and a mistake on one node simulates faulty memory or a faulty processor. Except for `Mistake::New`, a
+//! mistake shows only once the machine has counted `COMMANDS_BEFORE_MISTAKE` commands.
 //!
-//! Its panics print nothing. If a panic gets past the guard around machines, it ends the run, and the run reports it.
+//! The planned panics print nothing. Margay is supposed to catch the panics of machines. If a panic escapes, it ends
+//! the simulated run, which reports it as a failure.
 
 use crate::network::NetworkSlot;
 use margay_machine::{
@@ -17,48 +20,48 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 
-/// The message of a planned panic.
+/// The text at the end of the message of each planned panic, by which a checker recognises such a panic.
 pub const PLANNED_PANIC: &str = "panics, as its chart says";
 
-/// The name of the machine in the registry.
+/// The name under which `FaultyMachine` is registered.
 pub const MISTAKEN: &str = "mistaken";
-/// How many commands are applied before a mistake shows.
+/// The number of commands that the machine must have counted before a mistake shows.
 const COMMANDS_BEFORE_MISTAKE: u64 = 20;
-/// Encodes a mistake that all replicas make, in place of a node's number.
+/// The encoded node number that stands for all nodes.
 const EVERYWHERE: u8 = u8::MAX;
 
 thread_local! {
     static CURRENT_NODE: Cell<NetworkSlot> = const { Cell::new(0) };
 }
 
-/// Says which node has its turn now. The machines that run in this turn are on that node.
+/// Records which node the simulator is about to run, so that a machine can find out which node it is on.
 pub(crate) fn set_current_node(slot: NetworkSlot) {
     CURRENT_NODE.set(slot);
 }
 
-/// The mistake of the author.
+/// A deliberate bug of `FaultyMachine`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mistake {
-    /// `new` panics.
+    /// `new` panics when the machine is created.
     New,
-    /// `apply` panics.
+    /// `apply` panics on a command.
     Apply,
-    /// `answer` panics.
+    /// `answer` panics on a query.
     Answer,
-    /// `freeze` panics.
+    /// `freeze` panics when the state is captured for a checkpoint.
     Freeze,
-    /// The frozen state panics while it is encoded.
+    /// Encoding the captured state for a checkpoint panics.
     Encode,
-    /// `restore` panics.
+    /// `restore` panics when the machine is built from a checkpoint.
     Restore,
-    /// The encoded state cannot be decoded.
+    /// The machine writes a checkpoint that cannot be decoded.
     Unreadable,
-    /// The output differs from that of other replicas.
+    /// The outputs of commands differ from those on other replicas.
     Differs,
 }
 
 impl Mistake {
-    /// All mistakes. Their order is that of their codes.
+    /// All mistakes. A mistake is encoded as its position in this list.
     pub const ALL: [Self; 8] = [
         Self::New,
         Self::Apply,
@@ -71,39 +74,40 @@ impl Mistake {
     ];
 }
 
-/// The options of a group: what is wrong with its machines, on which node, and how large their state is.
+/// The options of a `FaultyMachine`: which deliberate bug it has, on which node, and how large its state is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MistakePlan {
-    /// The mistake; `None` if the machine works.
+    /// The bug, or `None` if the machine works correctly.
     pub mistake: Option<Mistake>,
-    /// The only node with the mistake; `None` if all nodes have it.
+    /// The only node on which the bug shows, or `None` if it shows on all nodes.
     pub only_node: Option<NetworkSlot>,
-    /// Size of the padding in the state, in KiB.
+    /// The amount of padding that is added to the encoded state, in KiB.
     pub ballast_kib: u16,
 }
 
 impl MistakePlan {
-    /// Whether the mistake may stop the machine on this node.
+    /// Returns whether the bug may stop the machine on the node at `slot`. A panic in a query does not stop a machine.
     #[must_use]
     pub fn may_stop(&self, slot: NetworkSlot) -> bool {
         let stops = |mistake| mistake != Mistake::Answer && self.is_at(mistake, slot);
         self.mistake.is_some_and(stops)
     }
 
-    /// Whether the mistake may stop the machine on any node.
+    /// Returns whether the bug may stop the machine on at least one node.
     #[must_use]
     pub fn stops_somewhere(&self) -> bool {
         self.mistake
             .is_some_and(|mistake| mistake != Mistake::Answer)
     }
 
-    /// Whether the machine on this node has this mistake.
+    /// Returns whether the machine on the node at `slot` has the bug `mistake`.
     #[must_use]
     pub fn is_at(&self, mistake: Mistake, slot: NetworkSlot) -> bool {
         self.mistake == Some(mistake) && self.only_node.is_none_or(|only| only == slot)
     }
 
-    /// Whether the mistake shows now, after this many commands, on the node that has its turn.
+    /// Returns whether `mistake` takes effect on the node that is running now, in a machine that has counted `commands`
+    /// commands.
     fn shows(&self, mistake: Mistake, commands: u64) -> bool {
         commands >= COMMANDS_BEFORE_MISTAKE && self.is_at(mistake, CURRENT_NODE.get())
     }
@@ -141,7 +145,7 @@ impl Decode<'_> for MistakePlan {
     }
 }
 
-/// A machine that counts as `bench` does, until its mistake shows.
+/// A state machine that counts commands as the machine `bench` does, but has the deliberate bug that its options name.
 pub struct FaultyMachine {
     mistake_plan: MistakePlan,
     total: u64,
@@ -227,7 +231,8 @@ impl Answer<Total> for FaultyMachine {
     }
 }
 
-/// The encoded state: the chart, the total, the number of sessions, (session, count, hash) for each, and the padding.
+/// The state of a `FaultyMachine`, captured for a checkpoint. Its encoding consists of the `MistakePlan`, the total,
+/// the number of sessions, the id, count and hash of each session, and the padding.
 pub struct FrozenFaultyMachine {
     mistake_plan: MistakePlan,
     total: u64,

@@ -1,17 +1,18 @@
-//! A bit on a disk that will flip.
+//! Describes a planned bit flip on a node's disk. `world::flips` chooses the location first, and flips the bit a little
+//! later.
 
 use crate::network::NetworkSlot;
 use std::path::PathBuf;
 
-/// A bit that will flip, with the bytes around it.
+/// A short range of a log file in which one bit will be flipped.
 #[derive(Clone, Debug)]
 pub struct PlannedFlip {
-    /// The node with the disk.
+    /// The node whose disk has the file.
     pub slot: NetworkSlot,
-    /// A file of its log.
+    /// The path of the log file.
     pub path: PathBuf,
-    /// Where the bytes begin.
+    /// The offset of the range in the file, in bytes.
     pub offset: usize,
-    /// The bytes when the bit was chosen. It flips in one of them, if they are still there.
+    /// The bytes of the range when the flip was planned. The flip is skipped if they have changed since.
     pub line: Vec<u8>,
 }

@@ -1,5 +1,5 @@
-//! The faults of a run, except those of disks. They are drawn and described here; `world::injection` and
-//! `world::adversary` carry them out.
+//! Describes the faults of a simulated run, and draws them from its seed. The module `world` carries them out, in
+//! `injection`, `flips` and `adversary`. The faults of single disk operations are in `disk::fault`.
 
 pub mod faulty_machine;
 pub mod flip;

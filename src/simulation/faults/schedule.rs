@@ -1,59 +1,60 @@
-//! What goes wrong in a world, and how often. Both are drawn per seed, so the seeds differ in the kinds of faults that
-//! they have.
+//! Draws from the seed which kinds of faults a simulated run has, and when they occur.
 //!
-//! Each kind of fault is on in some worlds and off in others, at its own rate. Faults that are always on would hide
-//! problems that show only without them.
+//! Faults that were active in every run would hide the bugs that show only without them. So each kind of fault is
+//! enabled in some runs and disabled in others, and its rate varies from run to run.
 
 use crate::network::{NetworkOptions, between};
 use margay_types::Random;
 
 const MS: u64 = 1_000_000;
 
-/// A kind of fault, at a random node unless it says otherwise.
+/// A kind of fault. It affects one random node, unless its description says otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultKind {
-    /// The process dies. The machine keeps running, so written data stays readable.
+    /// The node's process is killed, and restarted later. The host keeps running, so written data stays readable.
     Kill,
-    /// The machine loses power. Data that was not synced may be lost.
+    /// The node's host loses power, and restarts later. Data that was not synced may be lost.
     PowerCut,
-    /// All machines lose power at once.
+    /// The hosts of all nodes lose power at the same time.
     TotalPowerCut,
-    /// The process is stopped for a while, then continues.
+    /// The node's process is suspended for a while, and then continues.
     Pause,
-    /// The process of a client is stopped for a while, then continues.
+    /// A random client is suspended for a while, and then continues.
     ClientPause,
     /// The clock of the node jumps forward.
     ClockJump,
-    /// The node is cut off from some other nodes, in both directions.
+    /// The node is partitioned from some other nodes for a while, in both directions.
     Cut,
-    /// The path to one other node is cut, in this direction only.
+    /// For a while, the node's packets do not reach one other node. The opposite direction still works.
     OneWayCut,
-    /// Bytes on the path to one other node are held up for a while.
+    /// The node's packets to one other node are delayed for a while.
     Clog,
-    /// The connections of the node with another node, or with the last client, break.
+    /// The node's connections to one other node, or to the last client, break.
     Break,
-    /// No client and no operator can reach the node.
+    /// The node is partitioned from all clients and from the operator for a while.
     ClientCut,
-    /// One of the next operations of the disk takes long.
+    /// One of the next operations of the node's disk is slow.
     SlowDisk,
-    /// A disk hangs for longer than an election takes.
+    /// One of the next operations of the node's disk hangs, possibly for longer than an election takes.
     HungDisk,
-    /// The disk is full for a while.
+    /// The node's disk is full for a while.
     FullDisk,
-    /// The node is at one of the marks of its memory for a while.
+    /// For a while, the node measures a memory usage at which it counts as low on memory, full or exhausted.
     ShortMemory,
-    /// The memory of all nodes is full of holes for a while.
+    /// For a while, all nodes measure that their memory is heavily fragmented.
     Holes,
-    /// The power fails during one of the next operations of the disk.
+    /// The power fails during one of the next operations of the node's disk.
     CrashAtOperation,
-    /// All disks hang, then all machines lose power.
+    /// The disks of all nodes hang, and then all hosts lose power.
     Brownout,
-    /// A bit flips on the disk, and the process is restarted. Only if all nodes are well.
+    /// A bit flips in a log file of the node, and its process is restarted. This happens only if all nodes are healthy.
     Flip,
-    /// Leaders change in such an order that the term at an index falls. Needs five nodes.
+    /// Leaders change in such an order that a follower replaces an entry with one of an earlier term. This needs five
+    /// nodes.
     Succession,
 }
 
+/// The kinds of faults that any run may draw, each with a mean interval in milliseconds that the run scales at random.
 const KINDS: [(FaultKind, u64); 16] = [
     (FaultKind::Kill, 1_500),
     (FaultKind::PowerCut, 1_500),
@@ -72,19 +73,19 @@ const KINDS: [(FaultKind, u64); 16] = [
     (FaultKind::CrashAtOperation, 1_500),
     (FaultKind::Brownout, 5_000),
 ];
-/// Mean pause between two successions, in milliseconds.
+/// The mean interval between two `Succession` faults, in milliseconds.
 const SUCCESSION_MS: u64 = 6_000;
 
-/// The faults of a world, and when each of them comes next.
+/// The kinds of faults that a run has, and the time at which each occurs next.
 #[derive(Debug)]
 pub struct FaultSchedule {
     random: Random,
-    /// The kind, its mean pause in nanoseconds, and its next time.
+    /// Each kind, with its mean interval and the time of its next occurrence, both in nanoseconds.
     kinds: Vec<(FaultKind, u64, u64)>,
 }
 
 impl FaultSchedule {
-    /// Draws which kinds of faults come, and how often.
+    /// Draws which kinds of faults the run has, and how often each occurs. One run in twelve gets none.
     #[must_use]
     pub fn draw(random: &mut Random, node_count: usize) -> Self {
         let mut kinds = Vec::new();
@@ -107,12 +108,12 @@ impl FaultSchedule {
         }
     }
 
-    /// Adds a kind of fault.
+    /// Adds a kind of fault with the mean interval `mean_ns`.
     pub(crate) fn add(&mut self, kind: FaultKind, mean_ns: u64) {
         self.kinds.push((kind, mean_ns, mean_ns));
     }
 
-    /// A schedule without faults.
+    /// Returns a schedule without faults.
     #[must_use]
     pub fn none() -> Self {
         Self {
@@ -121,19 +122,19 @@ impl FaultSchedule {
         }
     }
 
-    /// The kinds of faults that this world has.
+    /// Returns the kinds of faults in this schedule.
     #[must_use]
     pub fn kinds(&self) -> Vec<FaultKind> {
         self.kinds.iter().map(|(kind, _, _)| *kind).collect()
     }
 
-    /// When the next fault comes; `None` if none will.
+    /// Returns the virtual time of the next fault, or `None` if the schedule has no faults.
     #[must_use]
     pub fn next_event_ns(&self) -> Option<u64> {
         self.kinds.iter().map(|(_, _, at_ns)| *at_ns).min()
     }
 
-    /// Takes the faults whose time has come, and draws when they come again.
+    /// Returns the faults that are due at `now_ns`, and draws the time of the next occurrence of each.
     #[must_use]
     pub fn take_due(&mut self, now_ns: u64) -> Vec<FaultKind> {
         let mut due = Vec::new();
@@ -163,7 +164,7 @@ pub fn draw_network(random: &mut Random) -> NetworkOptions {
     }
 }
 
-/// A network with short delays, and without loss.
+/// Returns the options of a network with short delays and without loss.
 #[must_use]
 pub const fn calm_network() -> NetworkOptions {
     NetworkOptions {

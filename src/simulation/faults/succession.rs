@@ -1,26 +1,28 @@
-//! Leaders that follow each other in such an order that the term at an index falls.
+//! Describes a scripted fault: a succession of leaders that makes a follower replace an entry with one of an *earlier*
+//! term.
 //!
-//! The terms in a log rise with its indexes. But at one index, the later entry may have the earlier term. This happens
-//! when the last leader holds an entry that is older than the one of the leader before it. Single faults seldom cause
-//! this. So this adversary watches the replicas, and cuts paths at the right moments. It needs a group on five nodes:
+//! Within one log, terms never decrease. But the term at a given index can decrease over time. That happens when the
+//! newest leader has an older entry at that index than the previous leader had. Random faults seldom cause this, so an
+//! *adversary* (`world::adversary`) watches the replicas, and cuts network paths at the right moments. It needs a group
+//! on five nodes. In the diagram, `5@2` is the entry with index 5 and term 2:
 //!
 //! ```text
 //!              first leader    second leader   follower     two others
 //!   term 2     leads, 5@2
-//!              └ cut off before 5@2 arrives anywhere
-//!   term 3                     leads, 5@3 ───> 5@3          elect
-//!                              └ heard by the follower only, then by nobody
-//!   term 4     leads, 5@2 ───────────────────> 5@2 instead  elect
-//!                                              └ loses power at once, or is killed after the new 5@2 is durable
+//!              └ is cut off before 5@2 reaches another node
+//!   term 3                     leads, 5@3 ───> 5@3          vote
+//!                              └ reaches only the follower, and is then cut off completely
+//!   term 4     leads, 5@2 ───────────────────> 5@2 instead  vote
+//!                                              └ loses power at once, or is killed after 5@2 is durable
 //! ```
 //!
-//! The two entries are never in the same batch of the follower's log. The follower refuses the first request of term
-//! 4, and that answer waits until the term is durable. By then, everything that was written before is durable too.
+//! The follower never writes the two entries to its log in the same batch. It rejects the first append of term 4, and
+//! sends that rejection only when the new term is durable. By then, its earlier writes are durable too.
 
 use crate::network::NetworkSlot;
 use margay_types::{GroupId, Index, Term};
 
-/// The group, and the nodes that play a part.
+/// The group on which the adversary acts, and the nodes of its first leader and of the follower.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Participants {
     pub(crate) group: GroupId,
@@ -30,22 +32,24 @@ pub(crate) struct Participants {
     pub(crate) term: Term,
 }
 
-/// The current act.
+/// How far the adversary has come in its script.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SuccessionStage {
-    /// Waits for a leader with an entry that no other replica has.
+    /// The adversary waits for a leader that has an entry which no other replica has.
     Waits,
-    /// The first leader is cut off.
+    /// The first leader is cut off from all other nodes.
     Alone(Participants),
-    /// A second leader was elected, and only the follower hears it.
+    /// A second leader was elected on the given node, and is connected only to the follower.
     Between(Participants, NetworkSlot),
-    /// The follower has the second leader's entry, at this index and term. The first leader is connected again.
+    /// The follower has an entry of the second leader, with the given index and term. The second leader is cut off, and
+    /// the first is connected again.
     Back(Participants, Index, Term),
-    /// The follower holds the entry of the earlier term at this index. It is not durable yet.
+    /// The follower has replaced its entry at the given index with one of an earlier term. The adversary waits until
+    /// that entry is durable.
     Fallen(Participants, Index),
 }
 
-/// The adversary, while it is active.
+/// The state of the adversary that forces a follower to replace an entry with one of an earlier term.
 #[derive(Debug)]
 pub struct Succession {
     pub(crate) stage: SuccessionStage,

@@ -1,74 +1,81 @@
-//! Faults and checkers that can be turned on one by one.
+//! Lists the *trials*: the faults, operator activities and checkers that can be enabled individually for a simulated
+//! run.
 //!
-//! Every run has those of [`Trials::ALWAYS_ON`]. The others make runs longer, so each seed draws some of them, unless
-//! some are named on the command line.
+//! Every run has the trials in [`Trials::ALWAYS_ON`]. The others make runs longer, so each seed draws only some of
+//! them. Trials that are named on the command line replace this draw.
+//!
+//! Some tests rely on what happens in the run of a particular seed, and another trial would change that run. Several
+//! trials are therefore drawn only from a certain seed on.
 
 use crate::faults::faulty_machine::Mistake;
 use margay_types::Random;
 use std::fmt;
 
-/// Lower seeds are kept in tests for what happens in them, which [`Trial::Principals`] would change.
+/// The lowest seed that can draw [`Trial::Principals`].
 const FIRST_WITH_PRINCIPALS: u64 = 3_500_000;
-/// The same for [`Trial::BusyShards`].
+/// The lowest seed that can draw [`Trial::BusyShards`].
 const FIRST_WITH_BUSY_SHARDS: u64 = 4_000_000;
 
-/// The same for [`Trial::DamagedFrames`], [`Trial::Twins`] and [`Trial::Holds`].
+/// The lowest seed that can draw [`Trial::DamagedFrames`], [`Trial::Twins`] and [`Trial::Holds`].
 const FIRST_WITH_TWINS: u64 = 7_000_000;
-/// The same for [`Trial::ShortMemory`] and [`Trial::Options`].
+/// The lowest seed that can draw [`Trial::ShortMemory`] and [`Trial::Options`].
 const FIRST_WITH_MEMORY: u64 = 7_500_000;
-/// The same for [`Trial::Pauses`].
+/// The lowest seed that can draw [`Trial::Pauses`].
 const FIRST_WITH_PAUSES: u64 = 8_100_000;
-/// The same for [`Trial::Holes`] and [`Trial::Reserve`].
+/// The lowest seed that can draw [`Trial::Holes`] and [`Trial::Reserve`].
 const FIRST_WITH_HOLES: u64 = 9_500_000;
-/// The same for [`Trial::Paced`].
+/// The lowest seed that can draw [`Trial::Paced`].
 const FIRST_WITH_PACING: u64 = 9_700_000;
 
-/// A fault or a checker that can be turned on.
+/// A fault, an operator activity or a checker that can be enabled for a simulated run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trial {
-    /// A fault: a group whose machine has this mistake.
+    /// A fault: the state machine of one group may have this deliberate bug.
     Mistake(Mistake),
-    /// A fault: a group whose state is larger than several segments.
+    /// A fault: the state of one group may be larger than several segments (log files).
     LargeState,
-    /// An operator replaces replicas, whatever else goes wrong.
+    /// An operator replaces replicas while other faults occur.
     Replacing,
-    /// An operator moves replicas to other nodes, changes their number, and cancels that.
+    /// An operator moves replicas to other nodes, changes the number of replicas, and cancels some of these changes.
     Moving,
-    /// An operator creates keyspaces and deletes them, whatever else goes wrong.
+    /// An operator creates and deletes keyspaces while other faults occur.
     Deleting,
-    /// Nodes join, drain, get new addresses, leave and are removed.
+    /// Nodes join the cluster, are drained, get new addresses, leave and are removed.
     Nodes,
-    /// The majority of the nodes is lost, and operators recover the rest. Such a run has an end of its own.
+    /// A majority of the nodes is lost, and operators force the groups to continue on the remaining nodes. Such a run
+    /// has its own final phase and checks.
     Recovery,
     /// A fault: bits flip on the disk of one node at a time.
     Flips,
-    /// A fault: one node gets an older copy of its disk back.
+    /// A fault: the disk of one node is replaced by an older copy of itself.
     OlderDisk,
-    /// A checker: a cluster at rest writes almost nothing, and its logs do not grow.
+    /// A checker: an idle cluster writes almost nothing, and its logs do not grow.
     Quiescence,
-    /// A checker: a session that a leader heard within its timeout does not expire.
+    /// A checker: a session does not expire if the leader has heard from it within its timeout.
     SessionActivity,
-    /// Clients have certificates, so their sessions have an owner, and the commands of operators are audited.
+    /// Clients have certificates, so their sessions have an owner. The commands of operators are audited.
     Principals,
-    /// A fault: all background work shares its budgets with 31 more shards, which are always busy.
+    /// A fault: the background work of each node shares its rate limits with 31 more shards that are always busy.
     BusyShards,
-    /// A fault: bits flip on their way between nodes, and between nodes and clients.
+    /// A fault: bits flip in the traffic between nodes, and between nodes and clients.
     DamagedFrames,
-    /// A fault: a copy of a node's disk is started beside it, and takes its place while it is paused.
+    /// A fault: a second process is started on a copy of a node's disk, and takes the node's place while the node is
+    /// paused.
     Twins,
-    /// An operator takes backups of one moment, whatever else goes wrong.
+    /// While other faults occur, an operator takes backups that show all their groups at a single point in time.
     Holds,
-    /// A fault: nodes are short of memory, so they refuse commands, apply nothing, or drop their states.
+    /// A fault: nodes are short of memory, so they refuse commands, stop applying entries, or drop the states of their
+    /// machines.
     ShortMemory,
-    /// An operator changes the limit of a map, to sizes that clients meet.
+    /// An operator changes the size limit of a `map` machine to values that the clients' writes reach.
     Options,
-    /// The machine with events and timers takes many turns for some of its entries.
+    /// The test machine with events and timers pauses in the middle of some entries, and continues them later.
     Pauses,
-    /// The memory of all nodes is full of holes, so they repack their states.
+    /// The memory of all nodes is fragmented, so they rebuild their machines from checkpoints to defragment it.
     Holes,
-    /// Logs keep a reserve for their checkpoints.
+    /// Logs reserve disk space for their next checkpoints.
     Reserve,
-    /// Nodes have budgets for their disks, or a least time between writes.
+    /// Nodes have limits on the IOPS or the bandwidth of their disks, or a minimum interval between writes.
     Paced,
 }
 
@@ -106,7 +113,7 @@ impl Trial {
         Self::Paced,
     ];
 
-    /// Its name on the command line.
+    /// Returns the trial's name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -142,13 +149,14 @@ impl Trial {
         }
     }
 
-    /// The trial with this name; `None` if there is none.
+    /// Returns the trial whose name on the command line is `name`, or `None` if there is no such trial.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|trial| trial.name() == name)
     }
 
-    /// One seed in this many draws it. The dear ones are so rare that all add about half to the average run.
+    /// Returns `n` if one seed in `n` draws this trial. The expensive trials are so rare that all trials together make
+    /// the average run only about 50% longer.
     const fn rarity(self) -> u64 {
         match self {
             Self::Mistake(_) | Self::LargeState | Self::SessionActivity => 1,
@@ -170,7 +178,7 @@ impl Trial {
         }
     }
 
-    /// No lower seed draws it.
+    /// Returns the lowest seed that can draw this trial.
     const fn first_seed(self) -> u64 {
         match self {
             Self::Principals => FIRST_WITH_PRINCIPALS,
@@ -208,13 +216,14 @@ impl Trials {
     /// The trials that every run has.
     pub const ALWAYS_ON: [Trial; 10] = *Trial::ALL.first_chunk().expect("some of all");
 
-    /// The set of [`Self::ALWAYS_ON`].
+    /// Returns the set that contains only [`Self::ALWAYS_ON`].
     #[must_use]
     pub fn always_on() -> Self {
         Self::ALWAYS_ON.into_iter().fold(Self(0), Self::with)
     }
 
-    /// The trials of an ordinary run of this seed. The random source is separate.
+    /// Draws the trials of an ordinary run of `seed`. The draw uses its own random generator, so it does not shift the
+    /// run's other random choices.
     #[must_use]
     pub fn drawn(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0x7472_6961_6C73);
@@ -230,13 +239,13 @@ impl Trials {
         Self(self.0 | trial.bit())
     }
 
-    /// Whether the set contains this trial.
+    /// Returns whether the set contains `trial`.
     #[must_use]
     pub fn has(self, trial: Trial) -> bool {
         self.0 & trial.bit() != 0
     }
 
-    /// The mistakes of machines that are in the set.
+    /// Returns the deliberate bugs of state machines that the set enables.
     #[must_use]
     pub fn mistakes(self) -> Vec<Mistake> {
         let is_tried = |mistake: &Mistake| self.has(Trial::Mistake(*mistake));

@@ -1,4 +1,4 @@
-//! What a simulated node does before it serves: it formats its disk and recovers its shards.
+//! Prepares a simulated node for serving: formats its virtual disk, and recovers the logs of its shards at each start.
 
 use crate::disk::virtual_disk::VirtualDisk;
 use margay_engine::shard::{BootError, BootTarget, Process, RecoveredShard, boot, prepare};
@@ -9,12 +9,12 @@ use margay_types::{Incarnation, ShardId};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The directory that holds a node's data.
+/// Returns the path of the data directory on a node's virtual disk.
 fn data_directory() -> PathBuf {
     PathBuf::from("data")
 }
 
-/// Prepares the node, then recovers the log of each shard.
+/// Runs the part of the start that concerns the whole node, and then recovers the log of each shard.
 pub(crate) async fn boot_all(
     disk: &VirtualDisk,
     process: Process,
@@ -33,10 +33,11 @@ pub(crate) async fn boot_all(
     Ok(restored)
 }
 
-/// Writes what a formatted data directory contains: both copies of a blank node's manifest.
+/// Formats a data directory on `disk`. Writes both copies of the manifest (the file with a node's identity) for a node
+/// that belongs to no cluster yet.
 ///
 /// # Errors
-/// The error of the disk.
+/// Fails if an operation of the disk fails.
 pub async fn write_blank<D: Disk>(disk: D, incarnation: Incarnation) -> io::Result<()> {
     let copy = ManifestCopy {
         counter: 1,

@@ -1,4 +1,8 @@
-//! The seams of a simulated shard: a virtual disk, a virtual clock and a virtual network.
+//! Connects a real shard to the simulator. The engine reaches its disk, its clock and the network only through the
+//! trait `Environment`, which this file implements with virtual parts.
+//!
+//! The shard's *outbox* stands for the network. It collects what the shard sends during a *turn* (one round of its
+//! work), and the simulator then delivers that.
 
 use crate::disk::virtual_disk::VirtualDisk;
 use margay_engine::shard::{
@@ -12,7 +16,8 @@ use std::rc::Rc;
 
 /// The types that a simulated shard uses for its disk, clock and outbox.
 ///
-/// Tests that bring a clock and an outbox of their own use them, too. The boxes spare the compiler a second shard.
+/// The clock and the outbox are boxed so that tests with their own implementations can use this environment too. The
+/// compiler then has to instantiate `Shard` only once.
 pub struct VirtualEnvironment;
 
 impl Environment for VirtualEnvironment {
@@ -21,7 +26,8 @@ impl Environment for VirtualEnvironment {
     type Clock = Box<dyn Clock>;
 }
 
-/// The clock of a node. It shows the time that the world last set, and that as a date if it has one.
+/// The clock of a simulated node. It shows the time that the simulator last set. If its flag is set, it also reports
+/// that time as the calendar date.
 #[derive(Clone, Debug, Default)]
 pub struct VirtualClock(Rc<Cell<u64>>, pub(crate) bool);
 
@@ -42,22 +48,23 @@ impl Clock for VirtualClock {
     }
 }
 
-/// What a shard sent in one turn.
+/// Everything that a shard has sent in one turn of its event loop.
 #[derive(Debug, Default)]
 pub struct Outgoing {
     /// Bytes for clients and operators, by connection.
     pub clients: BTreeMap<ConnectionId, Vec<u8>>,
-    /// Bytes for peers, always whole frames.
+    /// Bytes for the shards of other nodes. They always consist of whole frames.
     pub peers: BTreeMap<PeerId, Vec<u8>>,
     /// Connections to close after their bytes were sent.
     pub closing: Vec<ConnectionId>,
     /// Messages for other shards of the same node.
     pub siblings: Vec<(ShardId, SiblingMessage)>,
-    /// Lines for the log of the process.
+    /// Lines for the node's text log.
     pub notices: Vec<margay_engine::shard::Notice>,
 }
 
-/// What the shard sent and the world has not taken yet, and the state of its links.
+/// The output that the simulator has not taken yet, the peers that the shard wants to reach, and the bytes in flight to
+/// each peer.
 #[derive(Debug, Default)]
 struct OutboxState {
     outgoing: Outgoing,
@@ -65,24 +72,24 @@ struct OutboxState {
     backlog_bytes: BTreeMap<PeerId, u64>,
 }
 
-/// Gathers what a shard sends, until the world takes it at the end of the turn.
+/// Collects what a shard sends, until the simulator takes it at the end of the shard's turn.
 #[derive(Clone, Debug, Default)]
 pub struct VirtualOutbox(Rc<RefCell<OutboxState>>);
 
 impl VirtualOutbox {
-    /// Takes everything that was sent in this turn.
+    /// Removes and returns everything that the shard has sent since the last call.
     #[must_use]
     pub fn take(&self) -> Outgoing {
         std::mem::take(&mut self.0.borrow_mut().outgoing)
     }
 
-    /// The peers that the shard wants connections to.
+    /// Returns the peers (shards of other nodes) to which the shard wants connections.
     #[must_use]
     pub fn wanted(&self) -> Rc<[PeerAddress]> {
         Rc::clone(&self.0.borrow().wanted)
     }
 
-    /// Sets how many bytes are on their way to a peer.
+    /// Sets the number of bytes that are in flight to `peer`. The shard sees them as part of its backlog for that peer.
     pub fn set_backlog_bytes(&self, peer: PeerId, bytes: u64) {
         self.0.borrow_mut().backlog_bytes.insert(peer, bytes);
     }

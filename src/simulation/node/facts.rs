@@ -1,4 +1,4 @@
-//! What the process of a simulated node knows about itself.
+//! Builds the `NodeFacts` of a simulated node: the identity and settings with which each of its shards is created.
 
 use crate::node::node::Node;
 use margay_engine::shard::NodeFacts;
@@ -26,7 +26,8 @@ impl Node {
             settings: Vec::new(),
             services: margay_wire::admin::Services::default(),
             is_bare_metal: self.is_bare_metal,
-            // A third of all lives move leadership very often.
+            // The delay varies from process to process. A third of the processes hand leadership over to a group's
+            // preferred leader very quickly.
             rebalance_delay_ticks: match self.current_boot_id().number() % 3 {
                 0 => 30,
                 1 => 300,

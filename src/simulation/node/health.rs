@@ -1,17 +1,23 @@
-//! Whether a node could lose something more without an operator.
+//! Decides whether a simulated node is healthy.
+//!
+//! A second fault on top of unrepaired damage could cost a group its quorum, and only an operator could resolve that.
+//! The simulator therefore injects some faults only while the nodes are healthy.
 
 use crate::node::node::Node;
 use margay_engine::shard::{ReplicaView, Shard};
 use margay_types::GroupId;
 
 impl Node {
-    /// The groups whose replicas on the node are damaged.
+    /// Returns the groups whose replicas on this node are damaged.
     #[must_use]
     pub fn damaged_groups(&self) -> Vec<GroupId> {
         self.shards().flat_map(Shard::damaged_groups).collect()
     }
 
-    /// Whether it serves, has no damaged or new replica, and could have one repaired.
+    /// Returns whether the node is serving, has no damaged replica, and could repair one.
+    ///
+    /// In addition, each of its replicas must be intact and a member of its group, and must see no membership change in
+    /// progress.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         let votes = |view: ReplicaView<'_>| {

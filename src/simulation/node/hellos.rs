@@ -1,4 +1,5 @@
-//! What a node says in its hellos, and which peers its shards let in.
+//! Supplies a simulated node's side of the connection handshake: the identity that it states in its *hello* (the first
+//! message on a connection), and the decision which other nodes may connect.
 
 use crate::network::ConnectionNumber;
 use crate::node::node::{Node, Phase};
@@ -7,14 +8,14 @@ use margay_types::{ClusterId, ProcessLife, ShardId};
 use margay_wire::Checksums;
 
 impl Node {
-    /// Identifies the current process in hellos.
+    /// Returns the boot id, by which other nodes distinguish this node's current process from its other processes.
     #[must_use]
     pub fn current_boot_id(&self) -> ProcessLife {
         let own_boot_id = ProcessLife::new(((self.slot as u64 + 1) << 32) | self.start_count);
         self.continued_boot_id.unwrap_or(own_boot_id)
     }
 
-    /// What it says about itself.
+    /// Returns what the node needs to write and check hellos: its identity, and the peers that its shards expect.
     pub(crate) fn identity(&self) -> LocalIdentity {
         LocalIdentity {
             cluster: self
@@ -26,8 +27,10 @@ impl Node {
         }
     }
 
-    /// Takes in bytes that arrived. Shards are asked about twins only on demand: that delays nodes after a power cut,
-    /// which would change what older seeds do.
+    /// Handles bytes that arrived on a connection. If `detects_twins` is set, a shard may refuse a peer that could be a
+    /// *twin*, which is a process on a copy of another node's disk.
+    ///
+    /// That check is optional because it delays nodes after a power cut, which would change the runs of older seeds.
     pub(crate) fn on_bytes(
         &mut self,
         connection: ConnectionNumber,

@@ -1,26 +1,28 @@
-//! What arrives at a shard: frames, and news of connections.
+//! Defines the inputs that a simulated shard gets from the network, and delivers them. An input is a frame, or the
+//! opening or the end of a connection.
 
 use crate::node::environment::VirtualEnvironment;
 use margay_engine::shard::{ConnectionId, PeerId, Principal, Shard};
 use margay_types::ProcessLife;
 use margay_wire::{AnyFrame, AnyKind};
 
-/// An input for one shard of a node.
+/// A network event for one shard of a simulated node.
 #[derive(Debug)]
 pub enum Input {
-    /// The hello of a client was accepted.
+    /// A client has connected, and its handshake was accepted.
     ClientOpen(ConnectionId),
-    /// The hello of an operator was accepted.
+    /// An operator has connected, and its handshake was accepted.
     OperatorOpen(ConnectionId),
     /// A frame arrived from a client or an operator.
     ClientFrame(ConnectionId, OwnedFrame),
     /// The connection of a client or an operator ended.
     ClientClosed(ConnectionId),
-    /// A peer is connected, in this life of its process.
+    /// A peer (a shard of another node) has connected. The second field is the boot id of its process.
     PeerUp(PeerId, ProcessLife),
     /// A frame arrived from a peer.
     PeerFrame(PeerId, OwnedFrame),
-    /// A frame arrived from a node of the cluster that is no peer.
+    /// A frame with a table of the cluster's nodes arrived from a node that belongs to the cluster, but is not
+    /// connected as a peer.
     Introduction(OwnedFrame),
     /// The connection to a peer ended.
     PeerDown(PeerId),
@@ -31,7 +33,7 @@ pub enum Input {
 pub struct OwnedFrame {
     /// The kind of the frame.
     pub kind: AnyKind,
-    /// The number of the request. An answer has the number of its request.
+    /// The number of the request. A response carries the number of the request that it answers.
     pub request: u64,
     /// The bytes after the header.
     pub body: Vec<u8>,
@@ -46,7 +48,7 @@ impl OwnedFrame {
         }
     }
 
-    /// Borrows the frame.
+    /// Returns a borrowed view of the frame, with no flags set.
     #[must_use]
     pub fn as_frame(&self) -> AnyFrame<'_> {
         AnyFrame {
@@ -58,7 +60,7 @@ impl OwnedFrame {
     }
 }
 
-/// Gives an input to its shard.
+/// Passes an input to `shard`. If `principal` is given, most client connections are authenticated with that identity.
 pub(crate) fn deliver(
     shard: &mut Shard<VirtualEnvironment>,
     input: Input,
@@ -67,7 +69,8 @@ pub(crate) fn deliver(
     match input {
         Input::ClientOpen(connection) => {
             shard.on_client_open(connection);
-            // Some connections are plain, as while a cluster changes its mode.
+            // Every fourth connection gets no identity, like the plaintext connections of a cluster that is changing
+            // its TLS mode.
             if let Some(principal) = principal.filter(|_| connection.number % 4 != 0) {
                 shard.on_client_principal(connection, principal.clone());
             }

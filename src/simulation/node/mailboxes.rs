@@ -1,24 +1,26 @@
-//! Mailboxes between the shards of a node. Each pair keeps its order. Letters are late, as they are when a core is
-//! busy.
+//! Simulates the message queues between the shards of one node.
+//!
+//! A real shard receives a message late if its core is busy, so some messages get a random delay. The messages from one
+//! shard to another stay in order.
 
 use margay_engine::shard::SiblingMessage;
 use margay_types::{Random, ShardId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Longest delay of a letter: the length of a long turn.
+/// The longest delay of a message. It corresponds to one long iteration of a shard's event loop.
 const DELAY_NS_MAX: u64 = 2_000_000;
 
 /// The sending shard and the receiving one.
 type Pair = (ShardId, ShardId);
 
-/// The letters between all shards of a node, with the time at which each arrives.
+/// The messages in flight between the shards of a node, each with its arrival time.
 pub(crate) struct Mailboxes {
     waiting: BTreeMap<Pair, VecDeque<(u64, SiblingMessage)>>,
     random: Random,
 }
 
 impl Mailboxes {
-    /// Empty mailboxes. `seed` decides how late letters are.
+    /// Creates empty mailboxes. `seed` determines the delays of the messages.
     pub(crate) const fn new(seed: u64) -> Self {
         Self {
             waiting: BTreeMap::new(),
@@ -26,12 +28,12 @@ impl Mailboxes {
         }
     }
 
-    /// Drops all letters, because the process ended.
+    /// Drops all messages, because the process that sent them has ended.
     pub(crate) fn clear(&mut self) {
         self.waiting.clear();
     }
 
-    /// Sends a letter from one shard to another.
+    /// Sends a message from the first shard of `pair` to the second. One message in four gets a random delay.
     pub(crate) fn post(&mut self, now_ns: u64, pair: Pair, message: SiblingMessage) {
         let late_ns = match self.random.chance(1, 4) {
             true => self.random.below(DELAY_NS_MAX),
@@ -42,7 +44,7 @@ impl Mailboxes {
         waiting.push_back(((now_ns + late_ns).max(behind_ns), message));
     }
 
-    /// Takes the next letter that has arrived for a shard. Returns its sender too.
+    /// Removes a message that has arrived for the shard `to`, and returns it with its sender.
     pub(crate) fn take(&mut self, to: ShardId, now_ns: u64) -> Option<(ShardId, SiblingMessage)> {
         let mut boxes = self.waiting.iter_mut();
         let (from, message) = boxes.find_map(|((from, receiver), waiting)| {
@@ -50,19 +52,19 @@ impl Mailboxes {
             let taken = (*receiver == to).then(|| waiting.pop_front_if(is_there))??;
             Some((*from, taken.1))
         })?;
-        // Every shard searches the boxes in every turn.
+        // Remove an empty queue, because every shard searches all queues each time it runs.
         if self.waiting[&(from, to)].is_empty() {
             self.waiting.remove(&(from, to));
         }
         Some((from, message))
     }
 
-    /// Whether a letter has arrived that was not taken yet.
+    /// Returns whether a message has arrived that was not taken yet.
     pub(crate) fn has_due(&self, now_ns: u64) -> bool {
         self.next_event_ns().is_some_and(|due_ns| due_ns <= now_ns)
     }
 
-    /// When the next letter arrives; `None` if none is on its way.
+    /// Returns the arrival time of the next message, or `None` if all queues are empty.
     pub(crate) fn next_event_ns(&self) -> Option<u64> {
         let fronts = self.waiting.values().filter_map(VecDeque::front);
         fronts.map(|(due_ns, _)| *due_ns).min()

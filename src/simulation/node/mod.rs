@@ -1,9 +1,10 @@
-//! A simulated node: real shards on a virtual disk, with a virtual clock and virtual connections.
+//! A simulated node: the real shards of Margay's engine, running on a virtual disk, with a virtual clock and virtual
+//! connections.
 //!
 //! ```text
-//!   network ──> sockets ──input──> node ──> shards ──seams──> disk, network
+//!   network ──> sockets ──input──> node ──> shards ──environment──> disk, network
 //!                                    ^         │
-//!                                    └ mailboxes, between its shards
+//!                                    └─────────┘ mailboxes, for messages between the shards
 //! ```
 
 pub mod booting;

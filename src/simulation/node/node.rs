@@ -1,11 +1,12 @@
-//! A simulated node: a disk that persists, and processes that boot and drive real shards, one after the other.
+//! Runs one simulated node: a virtual disk that persists, and a series of processes that each boot from that disk and
+//! run real shards.
 //!
 //! ```text
-//!   Down ──start──> Booting (recovery is a cold task) ──> Running ──crash──> Down
+//!   Down ──start──> Booting (a background task recovers the logs) ──> Running ──crash──> Down
 //! ```
 //!
-//! The calls into a shard have the same order as in the core's loop: `begin_turn`, all inputs, `end_turn`. Then its
-//! output is sent.
+//! A shard works in *turns*. This file calls it in the same order as the real server's event loop does: `begin_turn`,
+//! then all inputs, then `end_turn`. The shard's output is sent afterwards.
 
 use crate::disk::fault::CrashLoss;
 use crate::disk::in_flight_write::Completion;
@@ -33,7 +34,7 @@ use std::time::Duration;
 /// Virtual nanoseconds between two ticks of a shard.
 const TICK_NS: u64 = 10_000_000;
 
-/// The result of recovering all shards; `None` until the recovery ends.
+/// Receives the result of the task that recovers all shards. Holds `None` until that task has finished.
 type BootResult = Rc<RefCell<Option<Result<Vec<RecoveredShard<VirtualDisk>>, BootError>>>>;
 
 /// The state of a node's process.
@@ -42,7 +43,7 @@ pub enum Phase {
     Down,
     /// The process recovers its logs, and accepts no connections yet.
     Booting(BootResult),
-    /// The process serves. These are its shards, by number.
+    /// The process is serving. The vector has its shards, in the order of their numbers.
     Running(Vec<Core>),
 }
 
@@ -52,65 +53,68 @@ pub struct Core {
     inputs: Vec<Input>,
 }
 
-/// The end of a process that was not killed from outside.
+/// Describes why a node's process ended by itself, without being killed by the simulator.
 #[derive(Debug)]
 pub struct ProcessExit {
-    /// The reason, in words.
+    /// A description of the cause.
     pub reason: String,
-    /// Whether an injected fault of the disk can explain it.
+    /// Whether an injected disk fault can explain the exit.
     pub is_excused: bool,
-    /// Whether the node has left its cluster, or has learnt that it is gone.
+    /// Whether the node has left its cluster, or has learnt that it is no longer a member.
     pub is_gone: bool,
 }
 
-/// A simulated node, over all lives of its process.
+/// A simulated node. The value persists across the crashes and restarts of the node's process.
 pub struct Node {
-    /// Its place in the network, from 0.
+    /// The node's address in the virtual network. Nodes are numbered from 0.
     pub slot: NetworkSlot,
-    /// Identifies its data directory.
+    /// The identity of the node's data directory.
     pub incarnation: Incarnation,
-    /// Its address, as `host:port`.
+    /// The address under which others dial the node, as `host:port`.
     pub address: String,
-    /// The disk that its shards share.
+    /// The disk that the node's shards share.
     pub disk: VirtualDisk,
-    /// The state of its process.
+    /// Whether the node's process is down, booting or running.
     pub phase: Phase,
-    /// The number of its current process, or of the last one.
+    /// How many processes the node has started.
     pub start_count: u64,
-    /// The process that this one continues, after a snapshot of its virtual machine.
+    /// The boot id to use instead of the node's own. It simulates a process that was resumed from a snapshot of a
+    /// virtual machine, and so has the id of the original process.
     pub continued_boot_id: Option<ProcessLife>,
-    /// Its connections to clients, operators and peers.
+    /// The node's connections to clients, operators and other nodes.
     pub sockets: Sockets,
-    /// Its process is stopped until this time, and all its inputs wait.
+    /// The virtual time until which the process is suspended. Its inputs wait until then.
     pub paused_until_ns: u64,
-    /// How many shards its process has.
+    /// The number of shards in the node's process.
     pub shard_count: u16,
-    /// The sizes of its segments and batches.
+    /// The options of the node's logs, such as the sizes of segments and batches.
     pub log_options: LogOptions,
-    /// The inputs since its last turn, each with its shard.
+    /// The inputs that have arrived since the node last ran, each with the shard that it is for.
     pub inputs: Vec<(ShardId, Input)>,
-    /// How far its clock is ahead of the world's, in nanoseconds.
+    /// How far the node's clock has jumped ahead of the virtual time, in nanoseconds.
     pub clock_ahead_ns: u64,
-    /// How much too fast its clock runs, in parts per million.
+    /// How much too fast the node's clock runs, in parts per million.
     pub clock_fast_ppm: u64,
-    /// How much too slowly its clock runs and its ticks come, in parts per million.
+    /// How much too slowly the node's clock runs, in parts per million. Its ticks are slowed equally.
     pub clock_slow_ppm: u64,
-    /// Whether it uses leases without being told to.
+    /// Whether the node believes that it runs without a hypervisor. Such a node uses leader leases for reads without
+    /// being configured to.
     pub is_bare_metal: bool,
-    /// Whether its disk had an injected fault in this life.
+    /// Whether an injected disk fault that has ended may still cause errors in the current process.
     pub is_disk_faulty: bool,
-    /// Bits of its disk have flipped, so its replicas may be damaged.
+    /// Whether bits have flipped on the node's disk, so that its replicas may be damaged.
     pub is_flipped: bool,
-    /// Whether its disk lacks what was promised in its name: it is an older copy, or a twin has acted.
+    /// Whether the node's disk may lack votes or entries that were acknowledged in its name. That is so if the disk was
+    /// replaced by an older copy, or if a process on a copy of the disk has acted as this node.
     pub is_rolled_back: bool,
-    /// Whether its disk is full now.
+    /// Whether the node's disk is currently full because of an injected fault.
     pub is_disk_full: bool,
-    /// Whether all its replicas are checked after each turn.
+    /// Whether the checkers examine all replicas of the node after each turn.
     pub is_checked: bool,
     pub(crate) work: BTreeMap<ShardId, WorkCounters>,
-    /// Who all clients are, if they have certificates.
+    /// The identity that all clients share, if they have certificates.
     principal: Option<Principal>,
-    /// Whether its process has not had its first turn yet.
+    /// Whether the current process has not had its first turn yet.
     is_fresh: bool,
     outboxes: Vec<VirtualOutbox>,
     clock: VirtualClock,
@@ -120,8 +124,8 @@ pub struct Node {
     pub(super) seed: u64,
 }
 
-/// Log options with small segments, so that logs advance and are reclaimed during a run. A batch has room for a chunk
-/// of a checkpoint.
+/// Returns log options with small segments (log files), so that a run fills and reclaims segments. A batch is still
+/// large enough for one chunk of a checkpoint.
 #[must_use]
 pub fn log_options() -> LogOptions {
     LogOptions {
@@ -140,7 +144,8 @@ pub fn log_options() -> LogOptions {
     }
 }
 
-/// The same with half of the room: logs use more segments, and are reclaimed more often.
+/// Returns the options of `log_options`, but with segments of half the size. Logs then use more segments, and reclaim
+/// them more often.
 #[must_use]
 pub fn small_log_options() -> LogOptions {
     LogOptions {
@@ -152,10 +157,10 @@ pub fn small_log_options() -> LogOptions {
 }
 
 impl Node {
-    /// A node with a formatted disk and no process.
+    /// Creates a node with a formatted disk. Its process is not started yet.
     ///
     /// # Panics
-    /// If the blank disk cannot be formatted.
+    /// Panics if the empty disk cannot be formatted.
     #[must_use]
     pub fn format(slot: NetworkSlot, seed: u64, shard_count: u16, options: DiskOptions) -> Self {
         let disk = VirtualDisk::new(options);
@@ -204,7 +209,8 @@ impl Node {
         }
     }
 
-    /// Gives all clients one certificate, and the clock a date. Call it before the first start.
+    /// Makes the node treat its clients as holders of one shared certificate, and makes its clock report a calendar
+    /// date. Call this before the first start.
     pub(crate) fn use_principals(&mut self) {
         let mut principal = Principal::new("client".to_owned(), margay_types::PrincipalId::new(1));
         principal.is_unlimited = true;
@@ -243,7 +249,8 @@ impl Node {
         self.phase = Phase::Booting(booted);
     }
 
-    /// Ends the process. Its disk loses what `loss` says, and all its connections end.
+    /// Ends the process, and closes all its connections. `loss` decides what the disk retains of the data that was not
+    /// durable.
     pub fn crash(&mut self, now_ns: u64, loss: &CrashLoss, network: &mut Network) {
         self.phase = Phase::Down;
         self.disk = self.disk.crash(loss);
@@ -256,7 +263,7 @@ impl Node {
         }
     }
 
-    /// Its shards, by number. Empty while the process does not serve.
+    /// Returns the node's shards in the order of their numbers. Returns none while the process is down or booting.
     pub fn shards(&self) -> impl Iterator<Item = &Shard<VirtualEnvironment>> {
         let cores: &[Core] = match &self.phase {
             Phase::Running(cores) => cores,
@@ -265,48 +272,51 @@ impl Node {
         cores.iter().map(|core| &*core.shard)
     }
 
-    /// All replicas on the node. Empty while the process does not serve.
+    /// Returns all replicas on the node. Returns none while the process is down or booting.
     pub fn replicas(&self) -> impl Iterator<Item = ReplicaView<'_>> {
         self.shards().flat_map(Shard::replicas)
     }
 
-    /// Whether one of its logs is short of room.
+    /// Returns whether the log of one of the node's shards is short of disk space.
     #[must_use]
     pub fn is_short_of_space(&self) -> bool {
         self.shards()
             .any(|shard| shard.space_level() > SpaceLevel::Free)
     }
 
-    /// Whether its process accepts connections.
+    /// Returns whether the node's process has booted and accepts connections.
     #[must_use]
     pub fn is_listening(&self) -> bool {
         matches!(self.phase, Phase::Running(_))
     }
 
-    /// Its cluster and its id, once it has joined a cluster.
+    /// Returns the ids of the node's cluster and of the node. Returns `None` if the node has not joined a cluster, or
+    /// if its process is down or booting.
     #[must_use]
     pub fn membership(&self) -> Option<(ClusterId, NodeId)> {
         self.shards().next()?.membership()
     }
 
-    /// The numbers of its shards, whether or not they run.
+    /// Returns the numbers of the node's shards, whether or not the process is running.
     pub fn shards_by_number(&self) -> impl Iterator<Item = ShardId> + use<> {
         (0..self.shard_count).map(ShardId::new)
     }
 
-    /// The peers that each of its shards wants connections to.
+    /// Returns, for each shard, the shards of other nodes to which it wants connections.
     #[must_use]
     pub fn wanted(&self) -> Vec<Rc<[margay_engine::shard::PeerAddress]>> {
         self.outboxes.iter().map(VirtualOutbox::wanted).collect()
     }
 
-    /// When it must have its next turn; `None` if nothing is due.
+    /// Returns the virtual time at which the node must run next even without input from the network. Returns `None` if
+    /// nothing is scheduled.
     #[must_use]
     pub fn next_event_ns(&self) -> Option<u64> {
         let disk_ns = self.disk.next_event().map(nanoseconds);
         let own_ns = match &self.phase {
             Phase::Down => return None,
-            // A fault that looks at the disk lets its tasks run, and may thereby end the boot.
+            // A new process runs at once, and so does one whose recovery has finished. The recovery can finish outside
+            // a turn, because a fault that inspects the disk also runs the disk's tasks.
             Phase::Booting(booted) if self.is_fresh || booted.borrow().is_some() => Some(0),
             Phase::Booting(_) => disk_ns,
             Phase::Running(_) => [
@@ -321,10 +331,11 @@ impl Node {
         own_ns.map(|at_ns| at_ns.max(self.paused_until_ns))
     }
 
-    /// Runs the shards until no work is left at this time. Returns what they sent.
+    /// Runs the node at the virtual time `now_ns`, until its shards have no work left for that time. Returns what the
+    /// shards have sent.
     ///
     /// # Errors
-    /// The process ended by itself.
+    /// Fails if the process ends by itself: it cannot boot, a shard stops, or a planned power failure occurs.
     pub fn turn(
         &mut self,
         now_ns: u64,
@@ -411,11 +422,13 @@ impl Node {
             shard.end_turn();
             let has_worked = is_woken || *work != before;
             work.turns += u64::from(has_worked);
-            // Most turns are empty, because all shards of a node get one together.
+            // Check the shard's invariants only if it did some work. Most turns are empty, because all shards of a node
+            // get their turns together.
             if self.is_checked && has_worked {
                 shard.check();
             }
-            // An entry that has paused goes on at the next tick or input, so that faults fall into the pause.
+            // If a machine has paused in the middle of an entry, it continues only at the next tick or input, so that
+            // faults can occur during the pause.
             has_more |= shard.has_more() && !shard.replicas().any(|it| it.host.is_paused());
             failed = failed.or_else(|| shard.take_failure());
             let mut outgoing = self.outboxes[usize::from(number.number())].take();
@@ -481,7 +494,7 @@ impl Node {
         Ok(())
     }
 
-    /// Sets how many bytes wait on the way from a shard to a peer.
+    /// Tells a shard's outbox how many bytes are in flight on its connection to a peer.
     pub fn set_backlog(
         &self,
         (shard, peer): (ShardId, PeerId),

@@ -1,7 +1,11 @@
-//! The connections of one node: it exchanges hellos, and splits the bytes into frames.
+//! Manages the connections of one simulated node: performs their handshakes, and splits the received bytes into frames.
+//! It replaces the socket code of the real server.
 //!
-//! The accepting side checks the hello as the runtime does, and the dialing side checks the answer. A connection with
-//! an error is closed.
+//! Each side of a connection first sends a *hello*. The accepting side checks the hello as the real server does, and
+//! the dialing side checks the hello that it gets in response. A connection with an error is closed.
+//!
+//! A *peer* is a shard of another node. If a node refuses a peer of its own cluster because it does not expect that
+//! peer, the two nodes exchange their tables of the cluster's nodes. That is called an *introduction*.
 
 use crate::network::ConnectionNumber;
 use crate::node::input::{Input, OwnedFrame};
@@ -12,16 +16,16 @@ use margay_wire::{Code, Hello, HelloKind, Splitter};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// What a node says about itself in its hellos.
+/// The facts about a node that it needs to write and check hellos (the first messages on a connection).
 #[derive(Clone, Debug)]
 pub struct LocalIdentity {
-    /// Its cluster; zero while the node is blank.
+    /// The node's cluster, or zero if the node has not joined one.
     pub cluster: ClusterId,
-    /// Identifies its data directory.
+    /// The identity of the node's data directory.
     pub incarnation: Incarnation,
-    /// Identifies its process.
+    /// The identity of the node's current process.
     pub boot_id: ProcessLife,
-    /// The peers that each of its shards wants.
+    /// For each shard, the shards of other nodes to which it wants connections.
     pub wanted: Vec<Rc<[PeerAddress]>>,
 }
 
@@ -42,44 +46,45 @@ impl LocalIdentity {
     }
 }
 
-/// Asks a shard whether this process may connect as that peer.
+/// A callback that asks a local shard whether the process with the given boot id may connect as the given peer.
 pub type AdmitPeer<'a> = &'a mut dyn FnMut(ShardId, PeerId, ProcessLife) -> bool;
 
-/// The other end of a connection.
+/// What the node knows about the other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RemoteEnd {
-    /// It connected to us, and its hello is not complete yet.
+    /// The other end has opened the connection, and its hello is not complete yet.
     Unknown,
-    /// We dialed this peer, and its answer is not complete yet.
+    /// This node has dialed the peer, whose hello is not complete yet.
     Dialed(PeerId),
-    /// A client or an operator, after its hello.
+    /// A client or an operator whose hello was accepted.
     Client,
-    /// A peer, after its hello.
+    /// A peer whose hello was accepted.
     Peer(PeerId),
-    /// A node of the cluster after a refusal. It may still send its table of nodes.
+    /// A node of the same cluster whose connection was refused. It may still send its table of nodes.
     Introduced,
 }
 
 /// One end of a connection.
 #[derive(Debug)]
 struct Socket {
-    /// The shard that owns it: the one that dialed, or the one that the hello named.
+    /// The shard that owns the connection: the shard that dialed, or the shard that the incoming hello named.
     shard: ShardId,
     remote: RemoteEnd,
     hello: Vec<u8>,
     splitter: Splitter,
 }
 
-/// The effects of bytes that arrived.
+/// The actions that the caller must take after bytes have arrived on a connection.
 #[derive(Debug, Default)]
 pub struct ReceiveEffects {
     /// Inputs for the shards.
     pub inputs: Vec<(ShardId, Input)>,
-    /// The hello to answer with, if any.
+    /// The hello to send in response. Empty if there is none.
     pub answer: Vec<u8>,
-    /// The node's table of nodes follows the answer.
+    /// Whether the connection was refused in a way that calls for an exchange of node tables. The node's table is then
+    /// sent after `answer`.
     pub is_introduced: bool,
-    /// Connections to close after the answer was sent.
+    /// The connections to close after `answer` was sent.
     pub close: Vec<ConnectionNumber>,
 }
 
@@ -96,7 +101,7 @@ impl Sockets {
         self.add(connection, ShardId::FIRST, RemoteEnd::Unknown);
     }
 
-    /// Adds a connection on which a shard dialed a peer. Returns the hello to send.
+    /// Registers a connection on which `shard` has dialed the peer `to`. Returns the hello to send.
     pub fn dial(
         &mut self,
         connection: ConnectionNumber,
@@ -122,20 +127,20 @@ impl Sockets {
         self.sockets.insert(connection, socket);
     }
 
-    /// Whether a shard has dialed this peer and waits for the answer.
+    /// Returns whether `shard` has dialed `peer`, and is waiting for the peer's hello.
     #[must_use]
     pub fn is_dialing(&self, shard: ShardId, peer: PeerId) -> bool {
         let mut sockets = self.sockets.values();
         sockets.any(|socket| socket.shard == shard && socket.remote == RemoteEnd::Dialed(peer))
     }
 
-    /// The connection to a peer, if it is up.
+    /// Returns the connection between `shard` and `peer`, if its handshake has succeeded.
     #[must_use]
     pub fn peer(&self, shard: ShardId, peer: PeerId) -> Option<ConnectionNumber> {
         self.peers.get(&(shard, peer)).copied()
     }
 
-    /// All peers that are up, with their connections.
+    /// Returns each established connection to a peer, with the local shard and the peer.
     #[must_use]
     pub fn peers(&self) -> Vec<((ShardId, PeerId), ConnectionNumber)> {
         self.peers
@@ -151,7 +156,7 @@ impl Sockets {
         std::mem::take(&mut self.sockets).into_keys().collect()
     }
 
-    /// Removes a connection that ended. Returns the inputs that report it to the shard.
+    /// Removes a connection that has ended. Returns the inputs that report the end to its shard.
     pub fn on_end(&mut self, connection: ConnectionNumber) -> Vec<(ShardId, Input)> {
         let Some(socket) = self.sockets.remove(&connection) else {
             return Vec::new();
@@ -169,7 +174,8 @@ impl Sockets {
         }
     }
 
-    /// Takes in bytes that arrived. A datagram always holds whole frames.
+    /// Handles bytes that arrived on a connection: completes the handshake if necessary, and turns frames into inputs.
+    /// A datagram always holds whole frames.
     pub fn on_bytes(
         &mut self,
         connection: ConnectionNumber,
@@ -234,7 +240,7 @@ impl Sockets {
             && dialed == RemoteEnd::Unknown
             && hello.to_shard != ShardId::ANY
         {
-            // The kernel accepts connections for shard 0. The socket then moves to the shard that the hello names.
+            // A new connection starts on shard 0. It moves to the shard that its hello names.
             socket.shard = hello.to_shard;
         }
         let shard = socket.shard;
@@ -260,7 +266,8 @@ impl Sockets {
                     decoded.is_ok_and(|it| it.is_introduced(identity.cluster, code));
                 effects.is_introduced = is_introduced;
                 socket.remote = RemoteEnd::Introduced;
-                // The table of the one that accepts comes with its answer, so the one that dialed may close.
+                // In an introduction, only the accepting side keeps the connection open, to receive the other's table.
+                // The dialing side can close, because the table of the accepting side comes together with its hello.
                 if !is_introduced || dialed != RemoteEnd::Unknown {
                     effects.close.push(connection);
                 }
@@ -291,12 +298,13 @@ impl Sockets {
     }
 }
 
-/// The id of a connection, as shards use it.
+/// Returns the id by which shards refer to a connection.
 const fn connection_id(shard: ShardId, number: ConnectionNumber) -> ConnectionId {
     ConnectionId { shard, number }
 }
 
-/// The peer that a hello comes from; `None` for a client.
+/// Checks a received hello. Returns the peer that sent it, or `None` if a client or an operator did. Fails with the
+/// code of the refusal.
 fn validate_hello(
     hello: &Hello,
     shard: ShardId,
@@ -310,7 +318,8 @@ fn validate_hello(
             validate_incoming(hello, shard, identity)?
         }
     };
-    // A code with which no tables are exchanged.
+    // A twin is a process that may be running on a copy of a node's disk. It is refused with a code that does not lead
+    // to an exchange of node tables.
     let is_twin = peer.is_some_and(|peer| !admits(shard, peer, hello.life));
     if is_twin {
         Err(Code::TooManyConnections)

@@ -1,17 +1,18 @@
-//! Counts the work of a shard.
+//! Counts the work of a simulated shard, for the runs that measure how that work grows with the size of a cluster.
 
 use crate::node::input::Input;
 use margay_wire::frame::HEADER_BYTES;
 
-/// What a shard has taken in, over all lives of its process.
+/// Counts what a shard has processed, summed over all processes of its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WorkCounters {
-    /// Only those with something to do. The simulator turns all shards of a node at once, but a real core would sleep.
+    /// The number of turns (iterations of the event loop) in which the shard had work. Idle turns are not counted: the
+    /// simulator runs all shards of a node together, but a real core would sleep.
     pub(crate) turns: u64,
     pub(crate) peer_frames: u64,
     pub(crate) peer_bytes: u64,
     pub(crate) sibling_messages: u64,
-    /// Completed writes of the log.
+    /// The number of completed writes to the log.
     pub(crate) writes: u64,
     pub(crate) written_bytes: u64,
 }

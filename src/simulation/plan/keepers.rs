@@ -1,11 +1,17 @@
-//! Draws which machines that keep entries a world has. The random source is separate.
+//! Draws which *keepers* a simulated run has. A keeper is a test machine that retains log entries as part of its state.
+//!
+//! The draw uses its own random generator, so it does not shift the run's other random choices.
 
 use crate::plan::options::RunOptions;
 use crate::plan::rules_plan::RulesPlan;
 use crate::users::keepers::Keeper;
 use margay_types::{Random, Rules};
 
-/// Half of the worlds whose first rules allow it have some, each with a keyspace of its name.
+/// Returns the test machines that retain log entries in the run with these options. Each gets a keyspace with the
+/// machine's name.
+///
+/// Only runs whose initial rules (cluster version) allow retained entries can have such machines, and half of those
+/// runs do.
 #[must_use]
 pub fn keepers_of(options: &RunOptions) -> Vec<Keeper> {
     let mut random = Random::new(options.seed ^ 0x6B65_6570);

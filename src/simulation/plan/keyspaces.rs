@@ -1,11 +1,17 @@
-//! The keyspaces of a world: three that every world has, and others that only some have. Those others are drawn from a
-//! random source of their own:
+//! Plans the keyspaces that the operator creates in a simulated run. A keyspace is a named set of groups that run the
+//! same state machine.
 //!
-//! * `idle`: no client uses it until the world is healed. It shares its logs with busy groups, and its state may be
-//!   larger than several segments.
-//! * `mistaken`: clients use it like any other, but its machine has a mistake.
-//! * `publisher`: its machine has events and timers. Worlds have it that begin with the newest rules.
-//! * `shelf`, `pallets`, `rental`: their machines keep entries.
+//! Every run has the keyspaces `first`, `second` and `late`. Only some runs have the following ones:
+//!
+//! * `idle`: no client uses it until the faults have ended. It shares its logs with busy groups, and its state may be
+//!   larger than several segments (log files).
+//! * `mistaken`: clients use it like any other, but its machine has a deliberate bug.
+//! * `shelf`, `pallets`, `rental`: their machines retain log entries as part of their state.
+//! * `herald`: its machine, `Publisher`, has events and timers. The runs that begin with the newest cluster version
+//!   have it.
+//!
+//! The optional keyspaces are drawn with their own random generators, so they do not shift the run's other random
+//! choices.
 
 use crate::faults::faulty_machine::{MISTAKEN, Mistake, MistakePlan};
 use crate::faults::trials::Trial;
@@ -20,14 +26,15 @@ use margay_machine::Encode;
 use margay_types::Random;
 use margay_wire::admin::KeyspaceCreate;
 
-/// The name of the keyspace that no client uses before the world is healed.
+/// The name of the keyspace that no client uses until the faults have ended.
 pub(crate) const IDLE: &str = "idle";
 
-/// Longest phase with faults in which a machine may stop: its unapplied entries stay, and fill the logs of longer
-/// runs.
+/// The longest fault phase with which a run may have the keyspace `mistaken`. If its machine stops, the unapplied
+/// entries stay in the log, and would fill the logs in a longer run.
 const MISTAKEN_NS_MAX: u64 = 10_000_000_000;
 
-/// Plans two keyspaces that clients use from the beginning, and one that is created later.
+/// Plans the keyspaces that every run has: two that are created at the beginning, and one that is created at a random
+/// time.
 pub(crate) fn plan_usual(
     operator: &mut Operator,
     random: &mut Random,
@@ -54,7 +61,7 @@ pub(crate) fn plan_usual(
     }
 }
 
-/// The options of the other keyspaces; `None` for one that the world does not have.
+/// The optional keyspaces of a run. A field is `None` or empty if the run does not have that keyspace.
 #[derive(Clone, Debug)]
 pub(crate) struct OptionalKeyspaces {
     idle: Option<MistakePlan>,
@@ -84,7 +91,8 @@ impl OptionalKeyspaces {
         }
     }
 
-    /// Whether the world needs frequent checkpoints, because some of these problems show only then.
+    /// Returns whether the run needs frequent checkpoints. Large states and some of the deliberate bugs cause trouble
+    /// only at a checkpoint.
     pub(crate) fn wants_checkpoints(&self) -> bool {
         self.mistaken.is_some()
             || self
@@ -92,7 +100,8 @@ impl OptionalKeyspaces {
                 .is_some_and(|mistake_plan| mistake_plan.ballast_kib > 0)
     }
 
-    /// Whether the world has machines that keep entries. Its segments are small then, so that entries are copied.
+    /// Returns whether the run has machines that retain log entries. Such a run uses small segments, so that the log
+    /// has to copy retained entries out of old segments.
     pub(crate) fn has_keepers(&self) -> bool {
         !self.keepers.is_empty()
     }
@@ -120,8 +129,11 @@ impl OptionalKeyspaces {
     }
 }
 
-/// Draws a mistake for a machine. With `New` on all nodes, the keyspace would be refused. With `Differs`, a replica
-/// needs another one to differ from. So these two mistakes are on one node only, and need a second node.
+/// Draws one of `mistakes`, and whether it shows on one node or on all.
+///
+/// Two mistakes are always on one node only. With `New` on all nodes, the creation of the keyspace would be refused.
+/// With `Differs`, a replica needs another replica to differ from. Returns `None` if one of these two is drawn for a
+/// cluster of one node.
 fn draw_mistaken(
     random: &mut Random,
     mistakes: &[Mistake],
@@ -138,12 +150,13 @@ fn draw_mistaken(
     (node_count > 1 || !is_of_one).then_some(mistake_plan)
 }
 
-/// Plans the keyspace with events and timers.
+/// Plans the keyspace whose machine has events and timers. If `does_pause` is set, the machine pauses in the middle of
+/// some entries.
 pub(crate) fn plan_publisher(operator: &mut Operator, does_pause: bool) {
     plan_plain(operator, PUBLISHER, Vec::from_iter(does_pause.then_some(1)));
 }
 
-/// Plans a keyspace of one group that is named like its machine.
+/// Plans a keyspace that has one group, and the same name as its machine.
 fn plan_plain(operator: &mut Operator, machine: &str, options: Vec<u8>) {
     let create = KeyspaceCreate {
         name: machine.to_owned(),

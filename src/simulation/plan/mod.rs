@@ -1,4 +1,5 @@
-//! What the options and the seed decide about a whole run: its keyspaces, its rules, and when an operator raises them.
+//! Draws the plan of a simulated run from its options and its seed, before the run begins. The plan covers the
+//! keyspaces, the cluster version, clock drift, and the changes that an operator makes during the run.
 
 pub(crate) mod keepers;
 pub(crate) mod keyspaces;

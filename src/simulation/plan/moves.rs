@@ -1,4 +1,6 @@
-//! Draws which replicas an operator moves during the run. The random source is separate.
+//! Draws which replicas the operator moves between nodes during a simulated run.
+//!
+//! The draw uses its own random generator, so it does not shift the run's other random choices.
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
@@ -8,8 +10,11 @@ use crate::users::operator::Operator;
 use margay_types::{GroupId, NodeId, Random};
 use margay_wire::admin::{Cause, Order};
 
-/// Plans some moves, alterations and rebalancings, if the run has them. Groups keep three voters, because the other
-/// faults count on that, so a world needs more nodes.
+/// Plans some moves of replicas, changes of the number of replicas, and rebalancings, if the run has `Trial::Moving`.
+/// The operator cancels about a third of them.
+///
+/// Groups keep at least three voters, because the other faults rely on that. Nothing is planned unless the cluster has
+/// more than three nodes.
 pub(crate) fn plan_moves(operator: &mut Operator, options: &RunOptions, node_count: usize) {
     if node_count <= 3 || !options.trials.has(Trial::Moving) {
         return;

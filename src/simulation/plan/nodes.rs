@@ -1,4 +1,6 @@
-//! Draws which nodes join, drain, get new addresses, leave and are removed. The random source is separate.
+//! Draws which nodes join the cluster, are drained, get new addresses, leave and are removed during a simulated run.
+//!
+//! The draw uses its own random generator, so it does not shift the run's other random choices.
 
 use crate::faults::trials::Trial;
 use crate::network::NetworkSlot;
@@ -11,13 +13,17 @@ use margay_types::{NodeId, Random, Rules};
 use margay_wire::admin::{AddressesSet, MapNode, NodeAddress, NodeChange, NodeRow, NodeState};
 use margay_wire::genesis::GenesisNode;
 
-/// How many blank nodes stand beside the founders.
+/// Returns how many nodes the run has in addition to the founders of the cluster. These spare nodes join later.
 pub(crate) fn spare_count(options: &RunOptions) -> usize {
     let has_table = RulesPlan::draw(options).eventual() >= Rules::MEMBERS;
     2 * usize::from(has_table && options.trials.has(Trial::Nodes))
 }
 
-/// `nodes` are by place, and those behind the founders join. Then each other change happens in some of the runs.
+/// Plans one job that changes the cluster's nodes, if the run has spare nodes. `nodes` lists the founders and then the
+/// spare nodes, in the order of their network slots.
+///
+/// First the spare nodes join. Then a node is drained, addresses change, the drain is undone, and a node leaves. In
+/// some runs, another node is removed at the end.
 pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &[GenesisNode]) {
     let founder_count = nodes.len() - spare_count(options);
     if founder_count == nodes.len() {
@@ -45,7 +51,7 @@ pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &
     let leaving = random.pick(nodes);
     steps.push(Step::Change(NodeChange::Leave(leaving.incarnation)));
     steps.push(Step::Await(leaving.incarnation, NodeState::Leaving));
-    // A group of one replica would be lost with its node.
+    // A removal needs at least three founders. A group with only one replica would be lost with its node.
     let (slot, removed) = draw(&mut random, nodes);
     if founder_count >= 3 && removed.incarnation != leaving.incarnation {
         steps.push(Step::Remove(slot, removed.incarnation));
@@ -55,7 +61,7 @@ pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &
     operator.add(at_ns, Job::ChangeNodes(reshaping));
 }
 
-/// One node gets a new address, or all do.
+/// Returns the steps that give a new address either to one random node or to all nodes.
 fn new_addresses(random: &mut Random, nodes: &[GenesisNode]) -> Vec<Step> {
     let next = |(slot, node): (NetworkSlot, &GenesisNode)| {
         let row = NodeRow::from(&MapNode {

@@ -1,32 +1,32 @@
-//! The options of one run.
+//! Defines the options of one simulated run.
 
 use crate::faults::trials::Trials;
 use crate::trace::Verbosity;
 
 const MS: u64 = 1_000_000;
 
-/// The options of one run.
+/// The options of one simulated run. Equal options give equal runs.
 #[derive(Clone, Copy, Debug)]
 pub struct RunOptions {
     /// The seed for everything that the other options leave open.
     pub seed: u64,
-    /// The number of nodes; drawn if `None`.
+    /// The number of nodes, or `None` to draw it from the seed.
     pub node_count: Option<usize>,
-    /// The number of shards of each node; drawn if `None`.
+    /// The number of shards of each node, or `None` to draw it from the seed.
     pub shard_count: Option<u16>,
-    /// How long faults may come, in virtual nanoseconds.
+    /// The length of the phase in which faults are injected, in nanoseconds of virtual time.
     pub faulty_ns: u64,
     /// Whether faults are injected at all.
     pub has_faults: bool,
-    /// The faults and checkers that not every seed needs to have.
+    /// The optional faults, operator activities and checkers that the run has.
     pub trials: Trials,
     /// Whether the trace is printed during the run.
     pub echo: Verbosity,
 }
 
 impl RunOptions {
-    /// The options that tests start from: the world is drawn, it has only the standing trials, faults come for
-    /// `faulty_ms`, and nothing is printed.
+    /// Returns the options that tests start from. The cluster's size is drawn from `seed`, faults are injected for
+    /// `faulty_ms`, only the trials that are always on are enabled, and nothing is printed.
     #[must_use]
     pub fn of_seed(seed: u64, faulty_ms: u64) -> Self {
         Self {

@@ -1,4 +1,6 @@
-//! Draws which replicas an operator replaces during the run. The random source is separate.
+//! Draws which replicas the operator replaces with new ones during a simulated run.
+//!
+//! The draw uses its own random generator, so it does not shift the run's other random choices.
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
@@ -7,10 +9,12 @@ use crate::users::operator::Operator;
 use margay_types::{GroupId, NodeId, Random};
 use margay_wire::admin::{Intent, ReplicaReplace};
 
-/// Group 0, and the first groups of the first two keyspaces: every world has them.
+/// Only groups with an id below this number are chosen. Every run has them, because it has group 0 (the metadata group)
+/// and creates two keyspaces at the beginning.
 const GROUPS: u32 = 3;
 
-/// Plans some replacements, if the run has them. A group of one node has nobody to fill a new replica.
+/// Plans up to four replacements, if the run has `Trial::Replacing` and at least three nodes. In a cluster of one node,
+/// no other member could send the state to a new replica.
 pub(crate) fn plan_replacements(operator: &mut Operator, options: &RunOptions, node_count: usize) {
     if node_count < 3 || !options.trials.has(Trial::Replacing) {
         return;

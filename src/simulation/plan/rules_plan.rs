@@ -1,11 +1,13 @@
-//! Draws the rules that a cluster begins with, and whether an operator raises them during the run. The random source
-//! is separate.
+//! Draws the *rules* (the cluster version) with which a simulated cluster begins, and whether the operator upgrades
+//! them during the run. There are three cases:
 //!
 //! ```text
 //!   new cluster           the newest rules from the start
-//!   old cluster           the first rules, for ever
-//!   raised cluster        the first rules, until an operator raises them at any time of the run
+//!   old cluster           the first rules during the whole run
+//!   upgraded cluster      the first rules, until the operator raises them to the newest at a random time
 //! ```
+//!
+//! The draw uses its own random generator, so it does not shift the run's other random choices.
 
 use crate::faults::faulty_machine::MISTAKEN;
 use crate::faults::trials::Trial;
@@ -15,15 +17,17 @@ use crate::users::operator::Operator;
 use margay_types::{Random, Rules};
 use margay_wire::admin::Raise;
 
-/// The machines of all keyspaces. A group follows new rules only after its machine's version was raised too.
+/// The machines that a cluster with the first rules may run. The upgrade must name them, because a group adopts new
+/// rules only when the version of its machine is raised too.
 const MACHINES: [&str; 3] = ["bench", "map", MISTAKEN];
 
-/// The rules of a world, over its whole run.
+/// The rules (cluster version) of a simulated cluster over its whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RulesPlan {
-    /// The same rules from beginning to end.
+    /// The cluster has these rules from beginning to end.
     Fixed(Rules),
-    /// The first rules until this time, in virtual nanoseconds. Then the newest.
+    /// The cluster begins with the first rules. At this virtual time, in nanoseconds, the operator begins to raise them
+    /// to the newest.
     Raised(u64),
 }
 
@@ -38,7 +42,7 @@ impl RulesPlan {
         }
     }
 
-    /// The rules in the genesis.
+    /// Returns the rules with which the cluster is founded.
     pub(crate) fn initial(self) -> Rules {
         match self {
             Self::Fixed(rules) => rules,
@@ -46,7 +50,7 @@ impl RulesPlan {
         }
     }
 
-    /// The rules in force after all errands are done.
+    /// Returns the rules that are in force once the operator has finished all jobs.
     pub(crate) fn eventual(self) -> Rules {
         match self {
             Self::Fixed(rules) => rules,

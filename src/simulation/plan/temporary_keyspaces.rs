@@ -1,5 +1,6 @@
-//! Draws keyspaces that an operator creates and deletes again, several times during the run. No client uses them. The
-//! random source is separate.
+//! Draws keyspaces that the operator repeatedly creates and deletes during a simulated run. No client uses them.
+//!
+//! The draw uses its own random generator, so it does not shift the run's other random choices.
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
@@ -9,7 +10,8 @@ use crate::users::operator::Operator;
 use margay_types::{Random, Rules};
 use margay_wire::admin::KeyspaceCreate;
 
-/// Plans some such keyspaces, if the run has them and its rules can delete.
+/// Plans up to three temporary keyspaces, if the run has `Trial::Deleting` and reaches a cluster version that can
+/// delete keyspaces.
 pub(crate) fn plan_temporary_keyspaces(
     operator: &mut Operator,
     options: &RunOptions,

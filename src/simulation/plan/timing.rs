@@ -1,5 +1,10 @@
-//! Draws which runs have leases, how far clocks drift there, and how the election timeout changes. The random source is
-//! separate.
+//! Draws whether a simulated run uses leader leases, how far its clocks drift in that case, and how its election
+//! timeout changes.
+//!
+//! A lease lets a leader answer reads without asking a quorum. It is safe only if clocks drift within a margin, so some
+//! nodes get a clock that is almost as slow as the margin allows.
+//!
+//! The draw uses its own random generator, so it does not shift the run's other random choices.
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
@@ -10,11 +15,15 @@ use margay_engine::limits::LEASE_PERCENT;
 use margay_types::{Random, Rules};
 use margay_wire::admin::ClusterSetting;
 
-/// The slowest clock that a lease allows for, beside clocks that are a little fast.
+/// The largest slowdown of a clock, in parts per million. It is the lease's margin for drift, less an allowance for
+/// other clocks that run slightly fast.
 const SLOW_PPM_MAX: u64 = (100 - LEASE_PERCENT) * 10_000 - 1_000;
 
-/// Half of the runs have leases. In half of those, an operator raises the election timeout and lowers it again.
-/// Returns by how many parts per million the clock of each node is slow; nothing for a run without leases.
+/// Decides whether the run uses leases, which half of the runs with a recent enough cluster version do. In half of the
+/// runs with leases, the operator also raises the election timeout and later resets it.
+///
+/// Returns by how many parts per million the clock of each node is slow. Returns an empty vector for a run without
+/// leases.
 pub(crate) fn plan_timing(
     operator: &mut Operator,
     options: &RunOptions,
@@ -26,7 +35,8 @@ pub(crate) fn plan_timing(
     }
     let slow = (0..node_count).map(|_| *random.pick(&[0, SLOW_PPM_MAX / 10, SLOW_PPM_MAX]));
     let slow = slow.collect();
-    // No setting can be changed while group 0 is lost.
+    // A run with a forced recovery keeps its timeout. No setting can be changed while group 0, which stores the
+    // settings, has lost its quorum.
     if options.trials.has(Trial::Recovery) || random.chance(1, 2) {
         return slow;
     }

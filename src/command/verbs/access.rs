@@ -1,7 +1,7 @@
-//! `margay access`: grants roles to principals, revokes them, and lists them.
+//! `margay access`: grants roles to principals (the names in certificates), revokes them, and lists them.
 //!
-//! Each node goes by its own copy of the grants. So a change waits until all nodes have it, and names those that do
-//! not.
+//! Each node checks permissions against its own copy of the grants. After a change, the subcommand therefore waits
+//! until the running nodes have the new grants, and warns about each node that has not confirmed them.
 
 use crate::cluster::{
     Cluster, ClusterSnapshot, SecurityOverview, access_failure, in_parallel, node_names, retry,
@@ -64,15 +64,16 @@ enum Action {
     },
 }
 
-/// What principals may do, for programs.
+/// The JSON output of `margay access`.
 #[derive(Serialize)]
 struct Report {
     grants: Vec<Grant>,
-    /// The principals of `security.admin`, each with the nodes that name it.
+    /// The principals that the setting `security.admin` makes administrators, each with the nodes whose setting names
+    /// it.
     administrators: BTreeMap<String, Vec<u16>>,
-    /// The nodes that are not known to go by these grants.
+    /// The nodes that have not confirmed that they have this revision of the grants.
     unconfirmed_nodes: Vec<NodeId>,
-    /// The nodes that take connections without TLS, which need no roles.
+    /// The nodes that accept connections without TLS. Such connections need no role.
     unprotected_nodes: Vec<NodeId>,
 }
 
@@ -103,7 +104,7 @@ impl Access {
 }
 
 impl Action {
-    /// The principal that it is about, and what to change.
+    /// Returns the principal that the action concerns, if any, and the changes that the action makes to the grants.
     fn changes(&self, table: &AccessTable) -> Result<(Option<&str>, Vec<AccessChange>), Failure> {
         match self {
             Self::List { principal } => Ok((principal.as_deref(), Vec::new())),
@@ -139,6 +140,7 @@ impl Action {
     }
 }
 
+/// Sends one change of the grants to the cluster, and returns the resulting revision of the grants.
 pub(super) fn apply_change(
     globals: &Globals,
     change: &AccessChange,
@@ -158,7 +160,8 @@ pub(super) fn apply_change(
     }
 }
 
-/// The newest grants of any node, and the nodes that lack them. Waits until the nodes that are up have `wanted`.
+/// Returns the newest grants that any node has, and the nodes that have not confirmed them. Polls each running node
+/// until it has the revision `wanted`, or until the timeout.
 fn newest_grants(
     snapshot: &ClusterSnapshot,
     globals: &Globals,

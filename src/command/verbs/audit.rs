@@ -1,4 +1,5 @@
-//! `margay audit`: shows who has done which operator's action, when and from where.
+//! `margay audit`: prints the cluster's audit log, which records who performed each operator action, when, and from
+//! which address.
 
 use crate::cluster::{Cluster, access_failure};
 use crate::terminal::{Console, Globals, Outcome, date, table};
@@ -23,11 +24,11 @@ pub(crate) struct Audit {
     principal: Option<String>,
 }
 
-/// The actions, the oldest first, for programs.
+/// The JSON output of `margay audit`. The oldest action comes first.
 #[derive(Serialize)]
 struct Report {
     actions: Vec<Row>,
-    /// Whether older ones are kept than those that were looked at.
+    /// Whether the cluster has older matching actions that `--count` left out.
     has_more: bool,
 }
 
@@ -36,7 +37,7 @@ struct Row {
     number: u64,
     time: String,
     time_ms: u64,
-    /// Null without TLS.
+    /// The name in the operator's certificate; null if the operator connected without TLS.
     principal: Option<String>,
     from: String,
     node: u16,
@@ -89,7 +90,7 @@ fn text(report: &Report) -> String {
         return "no actions".to_owned();
     }
     let rows = report.actions.iter().map(|it| {
-        // The record that counts others has no address.
+        // A record without an address stands for a number of actions that were not recorded individually.
         let nobody = if it.from.is_empty() { "-" } else { "(no TLS)" };
         let who = it.principal.as_deref().unwrap_or(nobody);
         let (number, node) = (it.number.to_string(), it.node.to_string());

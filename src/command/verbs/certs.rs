@@ -1,4 +1,7 @@
-//! `margay certs`: makes an authority and the certificates of nodes and clients, and checks those of others.
+//! `margay certs`: creates a certificate authority, issues certificates for nodes and clients, and checks client
+//! certificates that were issued elsewhere.
+//!
+//! A *door* is Margay's proxy for etcd clients, and a *gateway* is its JSON proxy.
 
 use crate::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
 use crate::terminal::shell_word::quoted;
@@ -88,7 +91,7 @@ struct CertificateOptions {
     if_missing: bool,
 }
 
-/// What was made, for programs.
+/// The JSON output that describes a new certificate and its files.
 #[derive(Serialize)]
 struct Report {
     name: Option<String>,
@@ -125,7 +128,8 @@ impl Certs {
     }
 }
 
-/// Says so if a certificate of this name exists. It must be for this cluster and these hosts.
+/// Implements `--if-missing`. Returns whether a certificate of this name exists, and if so prints that as the result.
+/// Fails if the existing certificate is for another cluster or lacks one of `hosts`.
 fn keep_existing(
     console: &Console,
     (folder, name): (&Path, &str),
@@ -161,7 +165,7 @@ fn keep_existing(
     Ok(true)
 }
 
-/// What was checked, for programs.
+/// The JSON output of `margay certs check`.
 #[derive(Serialize)]
 struct CheckReport {
     good: bool,
@@ -171,7 +175,7 @@ struct CheckReport {
 #[derive(Serialize)]
 struct Verdict {
     file: String,
-    /// Null if it is taken.
+    /// Why the certificate would be refused; null if it would be accepted.
     fault: Option<String>,
 }
 
@@ -220,7 +224,8 @@ fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Ou
 }
 
 impl CertificateOptions {
-    /// A slip in a renewal must not turn a node into a client, or take its hosts from a door.
+    /// Fails if a renewal would turn a node's certificate into a client's or the reverse, or would drop all of its
+    /// hosts. This keeps a forgotten `--hosts`, for example, from breaking the certificate of a door.
     fn require_same_kind(
         &self,
         folder: &CertificateFolder,

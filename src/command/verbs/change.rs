@@ -1,4 +1,5 @@
-//! `margay change`: lists the changes of members that the cluster is carrying out, or cancels one.
+//! `margay change`: lists the membership changes that are in progress, or cancels one. A change moves the replicas of
+//! one or more Raft groups.
 
 use crate::cluster::changes::{self, ChangeOptions, ReportMove};
 use crate::cluster::with_members;
@@ -33,30 +34,30 @@ struct Cancel {
     change_options: ChangeOptions,
 }
 
-/// The changes, for programs.
+/// The JSON output of `margay change list`.
 #[derive(Serialize)]
 struct ListReport {
     changes: Vec<Row>,
 }
 
-/// One change.
+/// One membership change that is in progress.
 #[derive(Serialize)]
 struct Row {
     change: String,
     groups_left: u32,
     groups_stuck: u32,
-    /// Of the replicas that are being filled now.
+    /// The bytes that have been copied to the new replicas that are currently catching up.
     done_bytes: u64,
     left_bytes: u64,
-    /// Why groups cannot go on; null if all can.
+    /// Why some groups cannot continue with the change; null if all can.
     stuck: Option<String>,
 }
 
-/// A cancellation, for programs.
+/// The JSON output of `margay change cancel`.
 #[derive(Serialize)]
 struct CancelReport {
     change: String,
-    /// `planned`, `cancelled`, or `absent` if no such change was under way.
+    /// `planned` for a dry run, `cancelled`, or `absent` if no such change was in progress.
     state: &'static str,
     moves: Vec<ReportMove>,
 }

@@ -1,7 +1,8 @@
-//! `margay debug bundle`: gathers from all nodes what a maintainer would ask for.
+//! `margay debug bundle`: collects diagnostics for a maintainer from all nodes into one archive.
 //!
-//! It asks only for what operators may see anyway, so no key, value or private key can get in. Whatever does not answer
-//! is named in the bundle, and delays nothing else: a bundle is wanted most when the cluster is unwell.
+//! The subcommand sends only requests that operators may send anyway, so no stored key, stored value or private key can
+//! end up in the bundle. A bundle is needed most when the cluster is unhealthy. So a request that fails is listed in
+//! `missing.txt`, and a node that does not answer delays no other node.
 
 use super::status;
 use crate::cluster::{endpoint_failure, in_parallel};
@@ -22,7 +23,7 @@ use serde::Serialize;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The replicas that a bundle has of a node whose whole state is unknown.
+/// The maximum number of replicas to request from each node when the status of the whole cluster is unavailable.
 const REPLICAS_MAX: u32 = 1_024;
 
 /// Collect diagnostics for a bug report
@@ -52,22 +53,22 @@ struct Bundle {
     to: Option<PathBuf>,
 }
 
-/// A bundle, for programs.
+/// The JSON output of `margay debug bundle`.
 #[derive(Serialize)]
 struct Report {
     file: String,
     bytes: u64,
     files: usize,
-    /// What could not be had, each with its cause.
+    /// The parts that could not be collected, each with the reason.
     missing: Vec<String>,
 }
 
-/// The files so far.
+/// The files that have been collected so far, each as a name and a text, and the failures.
 #[derive(Default)]
 struct BundleContents {
     files: Vec<(String, String)>,
     missing: Vec<String>,
-    /// Set if a node has refused the operator.
+    /// Set if a node has denied the operator access.
     denial: Option<Failure>,
 }
 
@@ -126,7 +127,7 @@ fn gather(globals: &Globals) -> BundleContents {
     let mut all = BundleContents::default();
     all.files
         .push(("version.txt".to_owned(), format!("{}\n", version())));
-    // Without a map, each endpoint may still tell about itself.
+    // Without the cluster map, which lists the nodes, each endpoint can still report on itself.
     let nodes: Vec<(String, String)> = match status::for_bundle(globals) {
         Ok((text, json, snapshot)) => {
             all.files.push(("status.txt".to_owned(), text + "\n"));
@@ -197,7 +198,7 @@ fn of_cluster(globals: &Globals) -> BundleContents {
 fn of_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> BundleContents {
     let (mut all, deadline) = (BundleContents::default(), globals.deadline());
     let file = |file: &str| format!("{name}/{file}");
-    // The first shard answers these alone. So they come before those that wait for all shards.
+    // Begin with the requests that the node's first shard answers alone. Those that wait for all shards come last.
     let info = ask(address, &NodeInfoRequest, deadline.share(2));
     let is_silent = info.is_err();
     all.add(
@@ -281,7 +282,8 @@ impl BundleContents {
     }
 }
 
-/// Only its owner may read the file, which gets its name when it is whole. Returns its size.
+/// Writes the archive, and returns its size. Only the owner may read the file, and it appears under `path` only when it
+/// is complete.
 fn write(path: &Path, folder: &str, files: &[(String, String)]) -> io::Result<u64> {
     let whole = std::path::absolute(path)?;
     let file = tempfile::NamedTempFile::new_in(whole.parent().unwrap_or(&whole))?;

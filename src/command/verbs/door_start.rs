@@ -1,7 +1,8 @@
-//! Connects a door or a gateway to its cluster when its process starts.
+//! Connects a door (etcd proxy) or a gateway (JSON proxy) to its cluster when its process starts.
 //!
-//! A service manager or a compose file may start the process together with its nodes, which then do not listen yet, are
-//! still being founded, or have no leader. The process waits for them for a limited time, instead of exiting at once.
+//! A service manager or a compose file may start the process at the same time as the nodes. The nodes may then not
+//! listen yet, still be founding the cluster, or have no leader. The process waits for them for a limited time, instead
+//! of exiting at once.
 
 use crate::cluster::{read_map, select_cluster};
 use crate::local::parent_node::ParentNode;
@@ -11,11 +12,11 @@ use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::host::systemd;
 use std::time::Duration;
 
-/// How long a start without `--timeout` waits for its cluster. systemd allows a service 90 seconds to become ready.
+/// How long to wait for the cluster if `--timeout` is not given. systemd allows a service 90 seconds to become ready.
 const CLUSTER_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// The failures that pass once the nodes have started.
+/// The failures that are expected to end once the nodes have started.
 const TRANSIENT: [Code; 5] = [
     Code::NameNotResolved,
     Code::Unreachable,
@@ -24,11 +25,12 @@ const TRANSIENT: [Code; 5] = [
     Code::OutcomeUnknown,
 ];
 
-/// Calls `connect` once a node of the cluster answers, and again while it fails for a transient reason. Returns its
-/// result with the options that name the chosen cluster, or `None` if a signal has asked the process to stop.
+/// Calls `connect` once a node of the cluster answers, and retries after transient failures. Returns the result of
+/// `connect`, with a copy of `globals` whose endpoints are those of the selected cluster. Returns `None` if a signal
+/// has asked the process to stop.
 ///
 /// # Errors
-/// A failure that waiting cannot end, or the last one when the time is over.
+/// Returns a failure that is not transient at once, and the last transient failure when the timeout expires.
 pub(super) fn connect_when_ready<T>(
     console: &Console,
     globals: &Globals,

@@ -1,5 +1,6 @@
-//! `margay explain`: what a code means and what to do about it. It needs no network, because that may be what is
-//! broken.
+//! `margay explain`: prints what a message code such as `M212` means, and what to do about it.
+//!
+//! The explanations are built into the binary, because the problem may be that the network is down.
 
 use crate::terminal::{Console, Outcome, argument_value, paragraphs, table};
 use clap::Args;
@@ -14,7 +15,7 @@ pub(crate) struct Explain {
     code: Option<Code>,
 }
 
-/// All codes, for programs.
+/// The JSON output of `margay explain` without a code: the list of all codes.
 #[derive(Serialize)]
 struct List {
     codes: Vec<Row>,
@@ -25,11 +26,11 @@ struct List {
 struct Row {
     code: u16,
     title: &'static str,
-    /// The exit code of a process that stops because of it; null when it is only reported.
+    /// The exit code of a process that stops with this code; null for a code that is only reported.
     exit: Option<u8>,
 }
 
-/// The full explanation of one code, for programs.
+/// The JSON output of `margay explain CODE`.
 #[derive(Serialize)]
 struct Report {
     #[serde(flatten)]
@@ -69,7 +70,7 @@ fn row(code: Code) -> Row {
 
 fn exit_number(code: Code) -> Option<u8> {
     if code == Code::NotStarted {
-        // As in a shell. Its explanation names the other one.
+        // A shell uses 127 for a command that is not found. The code's explanation also mentions 126.
         return Some(127);
     }
     Some(code.exit())
@@ -77,7 +78,7 @@ fn exit_number(code: Code) -> Option<u8> {
         .map(Exit::number)
 }
 
-/// The title, and the parts of the explanation with their names.
+/// Formats the code's title, followed by the labelled parts of its explanation.
 fn text(code: Code, explanation: &Explanation) -> String {
     let exit = match exit_number(code) {
         Some(number) => format!("a process that ends because of it exits with {number}"),

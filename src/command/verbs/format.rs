@@ -1,7 +1,8 @@
-//! `margay format`: creates a blank node in an empty directory.
+//! `margay format`: initialises an empty data directory for a blank node, which belongs to no cluster yet.
 //!
-//! The node incarnation is drawn here and identifies this directory forever. If a node loses its disk, the directory is
-//! formatted again and becomes another node. So it can never vote against a promise of the old one.
+//! The directory gets a random id, its *incarnation*, which never changes. A node that has lost its disk is formatted
+//! again, and so becomes a different node. It can therefore never contradict a vote or an acknowledgement of the old
+//! node.
 
 use crate::local::data_directory::{
     MANIFEST_FILES, UNFINISHED_FILE, failed, has_manifest, require_empty,
@@ -31,7 +32,7 @@ pub(crate) struct Format {
     if_missing: bool,
 }
 
-/// The new node.
+/// The JSON output of `margay format`.
 #[derive(Serialize)]
 struct Report {
     directory: String,
@@ -76,14 +77,14 @@ impl Format {
 /// Creates a blank node with this incarnation in an empty directory.
 ///
 /// # Errors
-/// What prevents it: files, permissions, or an unsuitable file system.
+/// Fails if the directory is not empty, if permissions are missing, or if the file system is unsuitable.
 pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), Failure> {
     require_empty(directory)?;
     let _lock = DirectoryLock::acquire(directory).map_err(runtime_failure)?;
     copy_on_write::turn_off(directory);
     let bytes = identity::blank(incarnation);
-    // Each copy is renamed only when it is complete. So if this is interrupted, the directory is either blank or has a
-    // node.
+    // Each copy of the manifest (the file with the node's identity) gets its final name only when it is complete. After
+    // an interruption, the directory therefore has either no manifest or a valid one.
     let unfinished = directory.join(UNFINISHED_FILE);
     for name in MANIFEST_FILES {
         let path = directory.join(name);
@@ -96,10 +97,10 @@ pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), F
         .map_err(|error| failed(directory, &error))
 }
 
-/// Draws a new incarnation, which no other directory has.
+/// Generates a random incarnation, which is unique to one directory.
 ///
 /// # Errors
-/// When the kernel returns no random bytes.
+/// Fails if the kernel returns no random bytes.
 pub(super) fn random_incarnation() -> io::Result<Incarnation> {
     let mut bytes = [0; 16];
     let count = getrandom(&mut bytes[..], GetRandomFlags::empty())?;

@@ -1,4 +1,5 @@
-//! `margay gateway`: serves the described machines as JSON over HTTP and WebSockets, until it is asked to stop.
+//! `margay gateway`: runs a proxy that serves state machines as JSON over HTTP and WebSockets, until a signal stops it.
+//! The proxy can serve each machine that has a description of its types.
 
 use super::door_start::connect_when_ready;
 use crate::cluster::{caller_roles, client_failure};
@@ -73,7 +74,8 @@ pub(super) struct GatewayOptions {
 }
 
 impl GatewayOptions {
-    /// Those for new programs, which should learn of their mistakes at once.
+    /// Returns the options for developing new clients, which should learn of their mistakes at once. They refuse an
+    /// input that is sent to the wrong group.
     pub(super) fn strict() -> Self {
         Self {
             refuse_wrong_groups: true,
@@ -108,7 +110,7 @@ impl GatewayOptions {
         gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))
     }
 
-    /// Those that the user has given, as arguments.
+    /// Returns the options that the user has given, as command-line arguments.
     pub(super) fn words(&self) -> Vec<String> {
         let time =
             |flag: &str, time: Option<Duration>| Some(format!("{flag}={}ms", time?.as_millis()));
@@ -171,7 +173,7 @@ impl Gateway {
     }
 }
 
-/// Why a gateway has ended by itself.
+/// Converts the error with which a gateway has stopped serving into a `Failure`.
 pub(super) fn serve_failure(error: std::io::Error) -> Failure {
     Failure::new(Code::KernelRefused)
         .with("call", "serve the clients of the gateway")
@@ -191,7 +193,7 @@ fn idempotency_time(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Reads an origin as browsers send it: without a path, and without the default port.
+/// Parses an origin into the form that browsers send: without a path, and without the default port.
 fn origin(text: &str) -> Result<String, String> {
     let origin = text.trim_end_matches('/');
     let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_:[]".contains(it);

@@ -1,16 +1,18 @@
-//! `margay health`: whether the cluster is healthy, and what is wrong if not, by code. For people on call, and for
-//! scripts.
+//! `margay health`: reports whether the cluster is healthy, and otherwise lists its problems with their message codes.
+//! It is meant for on-call operators and for scripts.
 //!
 //! ```text
 //!   exit 0    every node answers and reports no problem, and every group has a leader
-//!   exit 10   there are problems: each one is a line
+//!   exit 10   there are problems, which are printed one per line
 //!   exit 4    no endpoint could be reached, so the state is unknown
 //! ```
 //!
-//! With `--wait` it checks until the cluster is healthy or `--timeout` has passed, and then prints the last result.
-//! Each check, including the last one, has its own timeout, so a node that answers is never reported as silent for lack
-//! of time. A founding takes longer than the default timeout, so without `--timeout` the time in which all endpoints
-//! are still blank does not count, up to a limit.
+//! With `--wait`, the check is repeated until the cluster is healthy or `--timeout` has passed, and the last result is
+//! printed. Each check has its own timeout, even the last, so that a responsive node is never reported as silent merely
+//! because the wait was nearly over.
+//!
+//! Founding a new cluster takes longer than the default timeout. So without `--timeout`, the wait is extended while all
+//! endpoints are blank nodes, which belong to no cluster yet. `FOUNDING_TIMEOUT` limits this extension.
 
 use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{ClusterSnapshot, Overview, Reason, Warning, rows};
@@ -29,7 +31,7 @@ pub(crate) struct Health {
     wait: bool,
 }
 
-/// The state of the cluster, for programs.
+/// The JSON output of `margay health`.
 #[derive(Serialize)]
 struct Report {
     healthy: bool,
@@ -37,7 +39,7 @@ struct Report {
     nodes: usize,
     groups: usize,
     reasons: Vec<ReportReason>,
-    /// What is no reason, but should be known.
+    /// Conditions that the operator should know about, but that do not make the cluster unhealthy.
     warnings: Vec<Warning>,
 }
 
@@ -102,17 +104,17 @@ impl Health {
     }
 }
 
-/// How long `--wait` waits for blank nodes to found their cluster, which they do after listening for five seconds.
+/// How long `--wait` waits for blank nodes to found their cluster. They do that after listening for five seconds.
 const FOUNDING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The least number of checks with `--wait`, however slow the answers are.
+/// The number by which `--wait` divides its total time to get the timeout of one check.
 const CHECKS_MIN: u32 = 4;
 
-/// A busy node may need this long to report its state.
+/// The lower limit for the timeout of one check with `--wait`. A busy node may need this long to report its state.
 const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
-/// The timeout of each check with `--wait`. It is only a part of the whole time, because the state of a starting
-/// cluster changes quickly.
+/// Returns the timeout of each check with `--wait`. A check gets only a share of the total time, because the state of a
+/// starting cluster changes quickly.
 fn check_timeout(timeout: Duration) -> Duration {
     (timeout / CHECKS_MIN).max(CHECK_TIMEOUT_MIN)
 }

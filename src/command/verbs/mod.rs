@@ -1,11 +1,13 @@
-//! The verbs. Each one is a file, or a folder if it is too large for one file.
+//! The subcommands of `margay`, which the code calls *verbs*. Each has a file, or a folder if it is too large for one
+//! file.
 //!
 //! ```text
-//!   format run dev check config      use this machine: data directory, settings, server
-//!   inspect                          reads the files of a stopped node, and writes nothing
-//!   explain generate certs machine   use only what is in the binary
-//!   gateway etcd                     serve other protocols, as clients of a cluster
-//!   all others                       ask the nodes of a cluster over the network, and print the answers
+//!   format run dev check      work on this host: its data directory, settings and server
+//!   inspect                   reads the files of a stopped node, and writes nothing
+//!   explain generate certs    need no cluster
+//!   config machine backup     work locally or with a cluster, depending on their arguments
+//!   gateway etcd              serve other protocols, as clients of a cluster
+//!   all others                send requests to the nodes of a cluster, and print the answers
 //! ```
 
 mod access;
@@ -48,16 +50,16 @@ pub(crate) use inspect::GroupValidator;
 pub use run::PreparedNode;
 pub(crate) use run::ServeFn;
 
-/// The functions that need the machines of this binary.
+/// The parts of the program that depend on the state machines that are built into the binary.
 #[derive(Clone, Copy)]
 pub struct Program<'a> {
-    /// Runs the shards.
+    /// Runs the shards of a node until the node stops.
     pub serve: &'a ServeFn<'a>,
-    /// Checks whether this binary can run a group.
+    /// Checks whether this binary can run the state machine of a stored group.
     pub validate_group: &'a GroupValidator<'a>,
-    /// The machines themselves, for the backup of a stopped node.
+    /// The registry of the binary's state machines. The backup of a stopped node needs it, for example.
     pub machines: &'a margay_machine::Registry,
-    /// Their descriptions.
+    /// The descriptions of the state machines, with which their operations are converted to and from JSON.
     pub catalog: &'a margay_json::Catalog,
     /// The version of the application, if it has one.
     pub version: Option<&'static str>,
@@ -66,7 +68,7 @@ pub struct Program<'a> {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    // The manual page has this order. `--help` has that of `help.rs`.
+    // The manual page lists the subcommands in this order. `help.rs` defines their order in `--help`.
     Dev(dev::Dev),
     Kv(kv::Kv),
     Lock(lock::Lock),
@@ -150,7 +152,8 @@ impl Verb {
         }
     }
 
-    /// Whether the verb reads the configuration of a node. If not, `--config` would have no effect.
+    /// Returns whether the subcommand reads the configuration of a node. If it does not, `--config` would have no
+    /// effect.
     pub(crate) const fn reads_file(&self) -> bool {
         match self {
             Self::Format(_) | Self::Run(_) | Self::Dev(_) | Self::Check(_) | Self::Inspect(_) => {
@@ -188,7 +191,7 @@ impl Verb {
         }
     }
 
-    /// Whether the verb serves until it is stopped.
+    /// Returns whether the subcommand is `run`, `gateway` or `etcd`, which serve until they are stopped.
     pub(crate) const fn is_server(&self) -> bool {
         #[cfg(feature = "etcd")]
         if matches!(self, Self::Etcd(_)) {
@@ -197,12 +200,12 @@ impl Verb {
         matches!(self, Self::Run(_) | Self::Gateway(_))
     }
 
-    /// Whether the verb connects to nodes that it has not started.
+    /// Returns whether the subcommand connects to nodes that it has not started itself.
     pub(crate) const fn connects(&self) -> bool {
         self.asks_cluster() || matches!(self, Self::Node(_) | Self::Bootstrap(_))
     }
 
-    /// Whether the verb asks the nodes of `--endpoints`.
+    /// Returns whether the subcommand sends requests to the nodes of `--endpoints`.
     pub(crate) const fn asks_cluster(&self) -> bool {
         match self {
             Self::Node(node) => node.asks_endpoints(),

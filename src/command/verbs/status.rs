@@ -1,9 +1,10 @@
-//! `margay status`: combines the states that all nodes of a cluster report.
+//! `margay status`: queries all nodes of a cluster, and combines their reports.
 //!
-//! Each node reports only its own state. This verb finds the problems that show only in the whole: a group without a
-//! leader, a node that cannot be reached, the lag of a replica.
+//! Each node reports only its own state. This subcommand finds the problems that appear only in the combined view: a
+//! group without a leader, an unreachable node, or a lagging replica.
 //!
-//! To add a new fact, change `shard/turn/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
+//! To add information to the status, change `src/engine/shard/turn/health/status.rs`, `src/wire/admin/status.rs` and
+//! `src/command/cluster/overview.rs`.
 
 use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{
@@ -30,7 +31,7 @@ pub(crate) struct Status {
     interval: Duration,
 }
 
-/// The state of the cluster, for programs.
+/// The JSON output of `margay status`.
 #[derive(Serialize)]
 struct Report {
     #[serde(flatten)]
@@ -53,8 +54,8 @@ impl Status {
         Ok(Exit::Done)
     }
 
-    /// The endpoints may fail, so each round may ask the members of the round before, too. A stranger may get the
-    /// address of one, and is not taken for the cluster.
+    /// Shows the status repeatedly. The original endpoints may fail, so each round may also ask the nodes that the
+    /// previous round found. If a node of another cluster takes over one of these addresses, its answer is rejected.
     fn watch(&self, console: &Console, globals: &Globals) -> Outcome {
         let (rounds, mut asked, mut cluster) = (
             WatchOutput::new(console, self.interval),
@@ -82,7 +83,8 @@ impl Status {
     }
 }
 
-/// What `status` prints, for people and for programs, with the survey that it is made of.
+/// Returns the output of `margay status` for `margay debug bundle`, as text and as JSON, together with the node reports
+/// from which it was made.
 pub(super) fn for_bundle(
     globals: &Globals,
 ) -> Result<(String, serde_json::Value, ClusterSnapshot), Failure> {
@@ -109,7 +111,8 @@ fn ask_nodes(globals: &Globals) -> Result<(Report, ClusterSnapshot), Failure> {
     Ok((report, snapshot))
 }
 
-/// The table, and lines about the groups, what is in use, the timeouts, TLS, and each problem.
+/// Formats the table of nodes, followed by lines about groups, resource usage, I/O, timeouts, TLS, backups, warnings
+/// and problems.
 fn text(
     Report {
         overview,
@@ -159,7 +162,8 @@ fn node_row(node: &NodeOverview) -> Vec<String> {
     ]
 }
 
-/// The share of requests that hopped, in percent. Only clients without the map should cause them.
+/// Formats the percentage of requests that arrived at the wrong shard and were forwarded. Only clients that do not use
+/// the cluster map should cause such requests.
 fn forwarded_share(node: &NodeOverview) -> String {
     let percent = (node.hopped_requests * 100).checked_div(node.requests);
     format!("{} %", percent.unwrap_or(0))

@@ -1,4 +1,4 @@
-//! `margay listen`: opens a session, and prints its events.
+//! `margay listen`: opens a session, and prints the events (notifications) that the state machine sends to it.
 
 use super::target::{Target, read_input};
 use crate::local::interruption;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Interval at which signals and a closed pipe are noticed.
+/// The interval between two checks for a signal or a closed standard output.
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Print the events of a session as lines of JSON, after a command if one is given
@@ -41,7 +41,7 @@ pub(crate) struct Listen {
     count: Option<u64>,
 }
 
-/// An event, for programs.
+/// One line of the JSON output.
 #[derive(Serialize)]
 struct Line {
     event: Value,
@@ -104,7 +104,8 @@ impl Listen {
     }
 }
 
-/// The first signal lets the session be closed, so that what it holds is free at once. The second ends the process.
+/// Returns a flag that the first stop signal sets. The caller can then close its session, which immediately frees
+/// everything that the session holds. A second signal ends the process.
 fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
     let should_stop = Arc::new(AtomicBool::new(false));
     interruption::catch_first(&should_stop).map_err(|error| {

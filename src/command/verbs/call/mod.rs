@@ -1,4 +1,8 @@
-//! `margay call`, `query` and `listen`: the operations and events of any described machine, as JSON.
+//! `margay call`, `query` and `listen`: run the commands and queries of a state machine, and receive its events, all as
+//! JSON.
+//!
+//! They work with any machine that has a description, from which the JSON is converted to and from the machine's
+//! encoding.
 
 mod listen;
 mod target;
@@ -75,12 +79,12 @@ enum Level {
     Linearizable,
 }
 
-/// An output, for programs.
+/// The JSON output of `margay call` and `margay query`.
 #[derive(Serialize)]
 struct Report {
     output: Value,
     token: Option<String>,
-    /// Only for the level `linearizable`.
+    /// Whether all sessions have received the command's events. Present only for `margay call --level linearizable`.
     #[serde(skip_serializing_if = "Option::is_none")]
     received: Option<bool>,
 }

@@ -1,4 +1,5 @@
-//! The group that a call goes to, and the description of its machine.
+//! Connects `margay call`, `query` and `listen` to one Raft group of a keyspace, and converts between JSON and the
+//! encoding of the group's state machine.
 
 use crate::cluster::{call_failure, flaws_of, keyspaces, machine_trouble, with_stop_reason};
 use crate::terminal::{ByteFormat, Console, Globals, argument_value, refused, text_of};
@@ -17,7 +18,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
-/// How long to wait until the sessions are closed. After that, they end by their timeout.
+/// How long to wait for the sessions to close. A session that is still open then expires by its own timeout.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
@@ -35,7 +36,7 @@ pub(super) struct Target {
     group: Option<u32>,
 }
 
-/// A client for the group. Dropping it closes its sessions.
+/// A client for the chosen group, with the description of its machine. Dropping the connection closes its sessions.
 pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) session: Session<AnyMachine>,
@@ -45,6 +46,8 @@ pub(super) struct Connection {
 }
 
 impl Target {
+    /// Connects to the keyspace, and chooses its group by `--group`, by `--key`, or else by the routing key in the
+    /// operation's input.
     pub(super) fn connect(
         &self,
         console: &Console,
@@ -116,7 +119,7 @@ impl Connection {
         })
     }
 
-    /// Runs a command. Returns its output, and whether its events were received.
+    /// Runs a command. Returns its output as JSON, and whether all sessions have received its events.
     pub(super) fn call(
         &self,
         session: &Session<AnyMachine>,
@@ -145,7 +148,8 @@ impl Connection {
         Ok((output, done.is_received_by_all))
     }
 
-    /// Fetches the large items and the long values that an output lacks.
+    /// Completes an output in which a built-in machine has omitted large queue items or truncated long values, by
+    /// fetching them with further queries.
     pub(super) fn complete(
         &self,
         operation: &Operation,
@@ -194,7 +198,8 @@ impl Drop for Connection {
     }
 }
 
-/// The JSON of an argument, or of the file that it names.
+/// Parses an argument as JSON. Reads the JSON from a file if the argument is `@FILE`, and from standard input if it is
+/// `-`.
 pub(super) fn read_input(argument: Option<&str>) -> Result<Value, Failure> {
     let argument = argument.unwrap_or_default();
     let file = argument

@@ -1,4 +1,4 @@
-//! What `check config` finds in the certificates of a node.
+//! Checks the TLS certificates of a node for `margay check config`.
 
 use crate::local::identity;
 use margay_engine::codes::Code;
@@ -7,7 +7,9 @@ use margay_node::config::{Config, Layers, MODE_WARNING, Problem, Subject};
 use margay_node::runtime::security::missing_host_warning;
 use margay_tls::{Credentials, Usage};
 
-/// A file that a start would refuse; or else a missing host, and an expiry that is near.
+/// Returns the problems with the node's certificates. If the node would refuse a file at startup, only that file is
+/// reported. Otherwise, reports a certificate that lacks the node's host or expires soon. For a node without TLS,
+/// reports only a forgotten `security.mode`.
 pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
     let problem = |key: &str, code: Code, reason: String| Problem {
         code,
@@ -40,7 +42,8 @@ pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
     };
     let listen = Some(config.listen).filter(|it| !it.ip().is_unspecified());
     let known = identity::known_address(&config.data);
-    // Until a cluster knows the node, it may still get a name for the address that it listens on.
+    // A node that has not joined a cluster may still be added under a host name instead of its listen address. So the
+    // listen address is checked only if the certificate has no host names besides `localhost`.
     let has_names = credentials
         .certificate()
         .hosts()

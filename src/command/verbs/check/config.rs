@@ -1,11 +1,12 @@
-//! `margay check config`: looks for problems that would stop a server, and changes nothing.
+//! `margay check config`: looks for problems that would keep a node from starting, and changes nothing.
 //!
-//! If it finds a problem, it ends with exit code 10. If it cannot check, for example because a file is unreadable, it
-//! ends with 3, like all errors of the configuration.
+//! The exit code is 10 if a problem is found. It is 3, as for all configuration errors, if the check is impossible, for
+//! example because a file is unreadable.
 //!
-//! The settings can be checked on another machine than the server's. If this machine has the node's directory, the
-//! check also covers the directory, the cores and the limits of the process, with the code of a start. Only `run` finds
-//! out whether the port is free, and `margay inspect verify` checks the logs. Certificates are always read.
+//! The settings can be checked on a different host than the node's. If this host has the node's data directory, the
+//! check also covers the directory, the cores and the process limits, with the same code that runs at startup.
+//! Certificates are always read. Only `margay run` finds out whether the port is free, and `margay inspect verify`
+//! checks the logs.
 
 use super::certificates;
 use crate::local::capacity::ShardPlan;
@@ -34,7 +35,7 @@ pub(super) struct CheckConfig {
     settings: SettingOptions,
 }
 
-/// The problems, for programs.
+/// The JSON output of `margay check config`.
 #[derive(Serialize)]
 struct Report {
     good: bool,
@@ -46,11 +47,11 @@ struct Report {
 struct Row {
     code: u16,
     title: &'static str,
-    /// The kind of subject: `setting`, `file`, `profile` or `flag`.
+    /// What `name` refers to: a `setting`, `file`, `profile` or `flag`.
     subject: &'static str,
     name: String,
     value: Option<String>,
-    /// The source, as in the table; null when the value comes from nowhere.
+    /// Where the value was set, as in the column `SOURCE` of the text output; null if it was not set anywhere.
     source: Option<String>,
     file: Option<String>,
     line: Option<usize>,
@@ -65,7 +66,7 @@ impl CheckConfig {
         let found = Config::new(&layers);
         let local_problems = found.iter().flat_map(|it| {
             let certificates = certificates::problems(it, &layers);
-            // A door would name the same file again.
+            // After a certificate problem, skip the check of the proxies, which would report the same file again.
             let services = services(it, &layers).filter(|_| certificates.is_empty());
             local_problem(it, &layers)
                 .into_iter()
@@ -102,8 +103,8 @@ impl CheckConfig {
     }
 }
 
-/// The problem that a start on this machine would have with the directory or the cores. `None` when this machine does
-/// not have the node's directory.
+/// Returns the problem with the data directory, the cores or the file descriptor limit that would keep the node from
+/// starting on this host. Returns `None` if there is none, or if this host does not have the node's directory.
 fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     if !has_manifest(&config.data) {
         return None;
@@ -145,7 +146,8 @@ fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     problem(CORES, code, details)
 }
 
-/// Why the cluster could never be founded, or the door or the gateway could never start.
+/// Returns the problem, if any, that would keep the node from founding its cluster, or from starting its door (etcd
+/// proxy) or gateway (JSON proxy).
 fn services(config: &Config, layers: &Layers) -> Option<Problem> {
     let failure = Services::plan(config)
         .and_then(|it| it.check_certificates())
@@ -166,12 +168,12 @@ fn services(config: &Config, layers: &Layers) -> Option<Problem> {
     })
 }
 
-/// The setting with the node's directory.
+/// The key of the setting that names the node's data directory.
 const DATA: &str = "data";
-/// The setting with the cores of the shards.
+/// The key of the setting that assigns CPU cores to the shards.
 const CORES: &str = "shards.cores";
 
-/// A file that cannot be read may be good or bad, so the check has no result.
+/// Returns the exit code. An unreadable file may be valid or not, so it counts as a check that could not be done.
 fn exit(problems: &[Problem]) -> Exit {
     let is_unread = |problem: &Problem| problem.code == Code::FileUnreadable;
     if problems.is_empty() {
@@ -205,7 +207,7 @@ fn row(problem: &Problem) -> Row {
     }
 }
 
-/// A line for each problem, and one with their number.
+/// Formats a table with one row for each problem, followed by a line with their count.
 fn text(problems: &[Problem]) -> String {
     if problems.is_empty() {
         return program::commands(&format!(
@@ -238,7 +240,7 @@ fn explained(code: &Code) -> String {
     program::commands(&format!("margay explain {code}"))
 }
 
-/// The place of the problem: a line, a variable or a flag, or else the whole file.
+/// Returns where the problem is: a line of a file, an environment variable, a flag, or else a whole file or profile.
 fn location(problem: &Problem) -> String {
     let subject = &problem.subject;
     match (&problem.source, subject) {
@@ -250,21 +252,21 @@ fn location(problem: &Problem) -> String {
     }
 }
 
-/// The setting and its value, or the text that was typed.
+/// Returns the column `WHAT`: the setting with its value, or the name of the flag or profile.
 fn what(problem: &Problem) -> String {
     match (&problem.subject, &problem.value) {
         (Subject::Setting(name), Some(value)) => format!("{name} = {value}"),
         (Subject::Setting(name) | Subject::Flag(name), _) => name.clone(),
-        // The place is the line with `extends`, so the name is not shown yet.
+        // The column `SOURCE` shows the line with `extends`, which leaves the profile's name for this column.
         (Subject::Profile(name), _) if problem.source.is_some() => name.clone(),
         (Subject::File(_) | Subject::Profile(_), _) => NOTHING.to_owned(),
     }
 }
 
-/// Shown in a column without a value.
+/// The placeholder for an empty table cell.
 const NOTHING: &str = "-";
 
-/// The problem, its reason and the remedy, on one line.
+/// Formats the problem's title, reason and remedy on one line.
 fn sentence(problem: &Problem) -> String {
     let mut sentence = problem.code.title().to_owned();
     if let Some(reason) = &problem.reason {

@@ -1,4 +1,5 @@
-//! `margay check disk`: runs the probe of a start on a directory, and compares its disk with what a profile expects.
+//! `margay check disk`: times writes in the data directory with the same probe that a node runs at startup, and
+//! compares the disk with the expectations of a tuning profile.
 
 use super::report::{EXIT_CODES, Report};
 use super::this_host::{profile, this_host};
@@ -29,7 +30,7 @@ pub(super) struct CheckDisk {
     measure: bool,
 }
 
-/// The checks, and what was measured; null if nothing could be written.
+/// The JSON output of `margay check disk`. `probe` is null if the probe could not write to the disk.
 #[derive(Serialize)]
 struct DiskReport {
     #[serde(flatten)]
@@ -39,14 +40,14 @@ struct DiskReport {
     measured: Option<Limits>,
 }
 
-/// What the disk takes in a second.
+/// The disk's throughput per second, as found by `--measure`.
 #[derive(Serialize)]
 struct Limits {
     iops: u64,
     bandwidth_bytes: u64,
 }
 
-/// The times of writes.
+/// The probed device and its median write latencies.
 #[derive(Serialize)]
 struct ProbeReport {
     device: Option<String>,
@@ -103,7 +104,8 @@ fn temporary_folder(directory: &Path) -> Result<TempDir, Failure> {
             .with("reason", "it does not exist")
             .remedy("create it, or name another directory on the same disk"));
     }
-    // The probe overwrites and removes a file with a fixed name, and this directory is not locked and may be anybody's.
+    // The probe overwrites and removes a file with a fixed name. `directory` is not locked and may be in use by another
+    // process, so the probe gets a temporary folder inside it.
     let folder = tempfile::Builder::new()
         .prefix("margay-check-")
         .tempdir_in(directory);
@@ -112,7 +114,8 @@ fn temporary_folder(directory: &Path) -> Result<TempDir, Failure> {
     Ok(folder)
 }
 
-/// A lack of direct I/O is a result of the check, and not its failure.
+/// Probes the disk in a temporary folder. Falls back to buffered I/O even if the settings require direct I/O, so that
+/// its absence appears as a failed check instead of an error.
 fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, Failure> {
     let folder = temporary_folder(directory)?;
     let wanted = if wanted == DirectIo::On {
@@ -148,7 +151,7 @@ impl ProbeReport {
 
 impl Limits {
     fn measure(directory: &Path, disk: &DiskFacts) -> Result<Self, Failure> {
-        // A node would stall meanwhile, and its writes would be missing in the result.
+        // The measurement would stall a running node, and the node's own writes would be missing from the result.
         if let Ok(Some(process)) = DirectoryLock::holder_of(directory) {
             return Err(Failure::new(Code::DirectoryLocked)
                 .with("directory", directory.display())

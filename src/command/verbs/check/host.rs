@@ -1,4 +1,5 @@
-//! `margay check host`: compares this host with what a profile expects. It only reads.
+//! `margay check host`: compares the settings of this host with the expectations of a tuning profile. It changes
+//! nothing.
 
 use super::report::{EXIT_CODES, Report, Verdict};
 use super::this_host::{profile, this_host};
@@ -22,7 +23,7 @@ pub(super) struct CheckHost {
     fix_script: bool,
 }
 
-/// The checks, and the script if it was asked for.
+/// The JSON output of `margay check host`. `fix_script` is null without `--fix-script`.
 #[derive(Serialize)]
 struct HostReport {
     #[serde(flatten)]
@@ -35,7 +36,8 @@ impl CheckHost {
         let mut layers = self.settings.layers(globals);
         let has_data = layers.get("data").is_some();
         if !has_data {
-            // A configuration needs a directory, but most checks do not. This one has no size, so it limits nothing.
+            // A configuration requires a data directory, but most checks do not. This placeholder has no disk size, so
+            // no limit is derived from it.
             layers.add_flag("data", "/proc/none".to_owned(), "--data");
         }
         let config = settings::resolve(console, &layers)?;
@@ -58,7 +60,8 @@ impl CheckHost {
     }
 }
 
-/// Commands for what a switch of the kernel fixes, and comments for the rest.
+/// Returns a shell script for the checks that did not pass. It describes each in comments, and has commands for those
+/// that a kernel setting can fix.
 fn script(report: &Report) -> String {
     let mut lines = vec![
         "#!/bin/sh".to_owned(),
@@ -91,7 +94,8 @@ fn script(report: &Report) -> String {
     lines.join("\n")
 }
 
-/// A profile's text may have several lines, and none of them may become a command.
+/// Turns the text into a single comment line. Text from a profile may have several lines, and none of them may be
+/// executed as a command.
 fn comment(text: &str) -> String {
     format!("# {}", text.replace(char::is_control, " "))
 }

@@ -1,7 +1,7 @@
-//! `margay check`: looks at the settings, the host or the disk of a node, without starting it.
+//! `margay check`: checks the settings, the host or the disk of a node, without starting the node.
 //!
-//! All three take the options of `run`. They end with exit code 10 if they find a problem, and with 3 if they cannot
-//! check.
+//! All three subcommands take the options of `margay run`. They exit with code 10 if they find a problem, and with 3 if
+//! the check is impossible.
 
 mod certificates;
 mod config;

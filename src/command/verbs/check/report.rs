@@ -1,4 +1,5 @@
-//! The comparison of a host with a profile: a row for each expectation, and the verdict.
+//! Compares a host with the expectations of a tuning profile, for `check host` and `check disk`. The report has a row
+//! for each expectation, and an overall verdict.
 
 use crate::terminal::{columns, table};
 use margay_engine::codes::Exit;
@@ -6,32 +7,33 @@ use margay_node::config::{Expectation, Fact, Profile, Severity};
 use margay_node::runtime::host::inspection::{Fix, InspectedHost, Reading};
 use serde::Serialize;
 
-/// The end of the help of both verbs.
+/// The end of the help text of `check host` and `check disk`.
 pub(super) const EXIT_CODES: &str = "\
 Give it the options of the node. Without --profile, it checks what every node needs.
 Exit code: 0 if all critical checks pass, 10 if one fails or is unknown, 3 if it cannot check.";
 
-/// All checks of one verb.
+/// The results of all checks of one subcommand.
 #[derive(Serialize)]
 pub(super) struct Report {
     /// Whether all critical checks passed.
     good: bool,
     profile: String,
-    /// The directory whose disk was looked at.
+    /// The directory whose disk was checked.
     directory: Option<String>,
     cores: Vec<usize>,
     pub(super) checks: Vec<Row>,
     proof: Option<Proof>,
 }
 
-/// The load under which to compare the profile with the defaults.
+/// The benchmark with which the operator can measure the profile's effect: the command to run with and without the
+/// profile, and the results to compare.
 #[derive(Serialize)]
 struct Proof {
     run: String,
     compare: Option<String>,
 }
 
-/// One expectation, and what was found.
+/// One expectation of the profile, and the value that was found on the host.
 #[derive(Serialize)]
 pub(super) struct Row {
     pub(super) check: &'static str,
@@ -39,9 +41,9 @@ pub(super) struct Row {
     pub(super) current: Option<String>,
     severity: &'static str,
     pub(super) result: Verdict,
-    /// Why the profile expects it.
+    /// The profile's reason for the expectation.
     why: Option<String>,
-    /// Why it could not be read.
+    /// Why the current value could not be read.
     reason: Option<String>,
     remedy: Option<String>,
     #[serde(skip)]
@@ -84,7 +86,7 @@ impl Report {
         }
     }
 
-    /// The table, notes on what did not pass, and the verdict.
+    /// Formats the table of checks, notes on those that did not pass, the profile's benchmark, and the verdict.
     pub(super) fn text(&self) -> String {
         let header = ["CHECK", "REQUIRED", "CURRENT", "SEVERITY", "PASSED"];
         let mut parts = vec![table(&header, self.checks.iter().map(Row::cells))];
@@ -112,7 +114,7 @@ impl Report {
         parts.join("\n\n")
     }
 
-    /// The verdict on one line.
+    /// Formats the overall verdict as one line.
     pub(super) fn summary(&self) -> String {
         let count = |result| {
             self.checks
@@ -158,7 +160,7 @@ impl Row {
         }
     }
 
-    /// What there is to say about it, each text with its heading.
+    /// Returns the explanatory texts that this row has, each with its label.
     pub(super) fn notes(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let all = [
             ("why", &self.why),
@@ -187,7 +189,8 @@ impl Row {
 }
 
 impl Verdict {
-    /// A fact about several cores or devices passes only if it does for all of them.
+    /// Evaluates an expectation. A reading with several values, such as one for each core or device, passes only if all
+    /// values pass.
     fn new(expectation: &Expectation, reading: &Reading) -> Self {
         let Ok(values) = reading else {
             return Self::Unknown;

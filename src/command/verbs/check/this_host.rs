@@ -1,4 +1,4 @@
-//! What `check host` and `check disk` look at: this host, as a node with the given settings would use it.
+//! Describes this host as a node with the given settings would use it, as the input of `check host` and `check disk`.
 
 use crate::local::capacity::ShardPlan;
 use crate::local::data_directory::{failed, has_manifest};
@@ -10,7 +10,8 @@ use margay_node::runtime::{HostCores, ShardPlacement};
 use std::io::{self, ErrorKind};
 use std::path::{self, Path, PathBuf};
 
-/// This host, with the shards placed as by a start. Nothing is probed yet.
+/// Describes this host, with the shards assigned to cores as they would be at startup. Neither io_uring nor the disk is
+/// probed yet.
 pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<InspectedHost, Failure> {
     let node = data
         .filter(|data| has_manifest(data))
@@ -44,7 +45,7 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Inspecte
     })
 }
 
-/// The profile that was given, or else the one with what every node needs.
+/// Returns the tuning profile that the user chose, or else the base profile, which has the requirements of every node.
 pub(super) fn profile(layers: &mut Layers) -> &Profile {
     if layers.profile().is_none() {
         layers.add_profile(Profile::BASE);
@@ -52,7 +53,8 @@ pub(super) fn profile(layers: &mut Layers) -> &Profile {
     layers.profile().expect("one was added")
 }
 
-/// The directory, or the folder in which `format` would create it: a host is checked before it has a node.
+/// Returns the data directory if it exists, or else its nearest existing ancestor. A host is checked before
+/// `margay format` has created the directory.
 fn nearest_folder(data: &Path) -> io::Result<PathBuf> {
     for folder in path::absolute(data)?.ancestors() {
         match folder.canonicalize() {

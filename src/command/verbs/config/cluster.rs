@@ -1,4 +1,5 @@
-//! `margay config get|set|unset`: the settings of the cluster, which group 0 keeps for all nodes.
+//! `margay config get|set|unset`: reads and changes the cluster-wide settings, which group 0 (the metadata group)
+//! stores for all nodes.
 
 use crate::cluster::changes;
 use crate::terminal::{Console, Globals, argument_value, table, time};
@@ -28,7 +29,7 @@ pub(super) struct Set {
     value: Value,
 }
 
-/// A value of any setting.
+/// A parsed value, which has not been checked against a particular setting yet.
 #[derive(Clone, Debug)]
 enum Value {
     TimeMs(u64),
@@ -72,20 +73,20 @@ fn value(text: &str) -> Result<Value, String> {
     Ok(Value::TimeMs(time_ms.unwrap_or(ClusterSetting::NEVER)))
 }
 
-/// The settings, for programs.
+/// The JSON output of `config get`, `set` and `unset`.
 #[derive(Serialize)]
 struct Report {
-    /// Whether these are only the values that would be set.
+    /// Whether this was a dry run, so that the values were not really set.
     dry_run: bool,
     settings: Vec<Row>,
 }
 
-/// One setting.
+/// One cluster setting with its value.
 #[derive(Serialize)]
 struct Row {
     key: &'static str,
     value: String,
-    /// Null for `never`, and for a value that is no time.
+    /// The value in milliseconds; null for `never` and for a value that is not a duration.
     value_ms: Option<u64>,
     is_default: bool,
     meaning: &'static str,
@@ -106,6 +107,8 @@ impl Row {
     }
 }
 
+/// Returns the cluster's explicitly set values. `put` names a setting to change, with its new value, or with `None` to
+/// restore its default.
 fn ask(
     globals: &Globals,
     put: Option<(String, Option<u64>)>,

@@ -1,5 +1,6 @@
-//! `margay config`: the settings that exist, and their present values. Those of a node come from this machine, and
-//! those of the cluster from its nodes.
+//! `margay config`: lists the available settings and their current values, and changes the cluster-wide settings.
+//!
+//! The settings of a node are read on this host. The cluster-wide settings are requested from the cluster's nodes.
 
 mod cluster;
 
@@ -39,13 +40,14 @@ struct Show {
     settings: SettingOptions,
 }
 
-/// All settings, for programs.
+/// The JSON output of `margay config reference`.
 #[derive(Serialize)]
 struct Reference {
     settings: Vec<Row>,
 }
 
-/// A setting. Numbers without limits have no range. A setting without a default must be given.
+/// The definition of a setting. `least` and `greatest` are null if it has no range. `default` is null if the user must
+/// supply a value.
 #[derive(Serialize)]
 struct Row {
     key: &'static str,
@@ -58,18 +60,18 @@ struct Row {
     consequence: &'static str,
 }
 
-/// The values of all settings, for programs.
+/// The JSON output of `margay config show`.
 #[derive(Serialize)]
 struct Values {
     settings: Vec<Value>,
 }
 
-/// A setting and its value. One without a value must be given when the server starts.
+/// A setting and its value. If `value` is null, the user must supply one when starting the node.
 #[derive(Serialize)]
 struct Value {
     key: &'static str,
     value: Option<String>,
-    /// The source of the value, as in the table; null without a value.
+    /// Where the value was set, as in the column `SOURCE` of the text output; null if there is no value.
     source: Option<String>,
     file: Option<String>,
     line: Option<usize>,
@@ -96,20 +98,20 @@ impl Config {
         Ok(Exit::Done)
     }
 
-    /// Whether this reads the configuration of a node.
+    /// Returns whether the subcommand reads the configuration of a node.
     pub(super) const fn reads_file(&self) -> bool {
         matches!(self.verb, ConfigVerb::Show(_))
     }
 
-    /// Whether this is about the settings of the cluster.
+    /// Returns whether the subcommand concerns the cluster-wide settings, and so contacts the cluster.
     pub(super) const fn asks_cluster(&self) -> bool {
         !matches!(self.verb, ConfigVerb::Reference | ConfigVerb::Show(_))
     }
 }
 
 impl Show {
-    /// Invalid values are an error, because they would have no effect. Missing ones are not, because they may be given
-    /// later.
+    /// Prints the values. An invalid value is an error, because it would never take effect. A missing value is not,
+    /// because the user may supply it later.
     fn execute(&self, console: &Console, globals: &Globals) -> Result<(), Failure> {
         let layers = self.settings.layers(globals);
         let problems = config::Config::new(&layers).err();
@@ -166,7 +168,8 @@ const fn restart_label(is_needed: bool) -> &'static str {
     if is_needed { "yes" } else { "no" }
 }
 
-/// The table, followed by the effect of each setting, because sentences do not fit in a column.
+/// Formats the table of settings. The description of each setting's effect follows the table, because it is too long
+/// for a column.
 fn text(reference: &Reference) -> String {
     let rows = SETTINGS.into_iter().map(|setting| {
         let range = setting.range.map(|range| range.to_string());
@@ -185,7 +188,7 @@ fn text(reference: &Reference) -> String {
     lines.join("\n")
 }
 
-/// The table. It has a column with the sources only if the user wants it.
+/// Formats the table of values, with a column for their sources if `has_sources` is set.
 fn values_text(values: &Values, has_sources: bool) -> String {
     let sources = has_sources.then_some("SOURCE");
     let header: Vec<&str> = ["KEY", "VALUE"]

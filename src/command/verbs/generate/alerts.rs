@@ -1,4 +1,5 @@
-//! `margay generate alerts`: alerting rules for Prometheus, over the table of metrics.
+//! `margay generate alerts`: prints alerting rules for Prometheus. The names of a node's metrics come from `table`,
+//! which defines them.
 
 use crate::terminal::{Console, Outcome, argument_value};
 use clap::Args;
@@ -35,7 +36,7 @@ pub(super) struct Alerts {
     pending_time: Option<Duration>,
 }
 
-/// One rule.
+/// One alerting rule. It fires when `expression` has held for `minutes`.
 struct Alert {
     name: &'static str,
     severity: &'static str,
@@ -63,7 +64,7 @@ macro_rules! alerts {
 
 impl Alerts {
     pub(super) fn execute(&self, console: &Console) -> Outcome {
-        // A string of JSON is one of PromQL, and of YAML.
+        // A JSON string literal is also a valid string in PromQL and in YAML.
         let job = format!("job={}", json!(self.job));
         let alerts = failures(&job).into_iter().chain(warnings(&job));
         let named = |job: &String| format!("job={}", json!(job));
@@ -94,7 +95,7 @@ impl Alerts {
     }
 }
 
-/// What is broken now.
+/// Returns the alerts for nodes and groups that are already failing.
 fn failures(job: &str) -> Vec<Alert> {
     let of = |metric: &Metric| format!("{}{{{job}}}", metric.name);
     let reasons = table::REASONS.name;
@@ -127,7 +128,7 @@ fn failures(job: &str) -> Vec<Alert> {
     }
 }
 
-/// What is slow, or will break.
+/// Returns the alerts for slowness, and for conditions that will lead to a failure.
 fn warnings(job: &str) -> Vec<Alert> {
     let of = |metric: &Metric| format!("{}{{{job}}}", metric.name);
     let p99 = |metric: &Metric| {
@@ -173,7 +174,8 @@ fn warnings(job: &str) -> Vec<Alert> {
     }
 }
 
-/// A keyspace that was never saved gets as much time as the others have between two backups.
+/// Returns the alerts for old and missing backups. The alert for a keyspace that was never backed up also waits for
+/// `age_seconds` before it fires.
 fn backups(job: &str, age_seconds: u64) -> Vec<Alert> {
     let taken = format!("max by (job, keyspace) ({}{{{job}}})", table::BACKUP.name);
     alerts! {
@@ -186,7 +188,7 @@ fn backups(job: &str, age_seconds: u64) -> Vec<Alert> {
     }
 }
 
-/// What is wrong with the gateways.
+/// Returns the alerts for gateways (JSON proxies).
 fn gateways(job: &str) -> Vec<Alert> {
     alerts! {
         "GatewayDown", critical, 1, "The gateway {{ $labels.instance }} does not answer, or reaches no node",
@@ -198,7 +200,7 @@ fn gateways(job: &str) -> Vec<Alert> {
     }
 }
 
-/// What is wrong with the etcd doors, or with their store.
+/// Returns the alerts for doors (etcd proxies), and for the keyspace that stores their data.
 fn doors(job: &str) -> Vec<Alert> {
     let of = |name: &str| format!("margay_etcd_{name}{{{job}}}");
     let calls = |codes: &str| {
@@ -242,7 +244,7 @@ fn yaml(job: &str, rules: &[Value]) -> String {
             ("  annotations:\n          summary:", &notes["summary"]),
             ("    description:", &notes["description"]),
         ] {
-            // Between single quotes, only these must be escaped.
+            // In a single-quoted YAML string, only the single quote must be escaped.
             let value = value.as_str().unwrap_or_default().replace('\'', "''");
             text += &format!("\n      {key} '{value}'");
         }

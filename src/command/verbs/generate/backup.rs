@@ -1,4 +1,4 @@
-//! `margay generate systemd --backup`: writes a service that takes a backup, and its timer.
+//! `margay generate systemd --backup`: writes a systemd service that takes a backup, and a timer that starts it.
 
 use super::client_unit::{ClientCommand, Verb, misused};
 use super::unit::{Account, mounts, sandbox, unit_name};
@@ -42,7 +42,7 @@ pub(super) struct BackupUnits {
 }
 
 impl BackupUnits {
-    /// Writes the units if they were asked for, and says what to do next.
+    /// Writes the two units, and returns instructions for enabling them. Returns `None` without `--backup`.
     pub(super) fn write(
         &self,
         account: &Account,
@@ -110,7 +110,8 @@ impl BackupUnits {
         )))
     }
 
-    /// systemd would load a timer with a wrong time and never start it, so its own parser is asked where there is one.
+    /// Returns the schedule after validating it, with `systemd-analyze` if that is installed. systemd would load a
+    /// timer with an invalid time, and never start it.
     fn checked_schedule(&self) -> Result<&str, Failure> {
         let schedule = self.schedule.as_deref().unwrap_or(SCHEDULE_DEFAULT);
         let is_plain = !schedule.is_empty()
@@ -130,7 +131,8 @@ impl BackupUnits {
     }
 }
 
-/// A unit that saves another cluster, or to another folder, is not replaced: its backups would stop unnoticed.
+/// Fails if the unit exists and backs up another cluster, or writes to another folder. Replacing that unit would stop
+/// its backups unnoticed.
 fn require_same_backups(unit: &Path, new: &str) -> Result<(), Failure> {
     if fs::read_to_string(unit).is_ok_and(|old| !takes_same_backups(&old, new)) {
         return Err(Failure::new(Code::ValueRefused)
@@ -146,7 +148,8 @@ fn require_same_backups(unit: &Path, new: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Without the name of a cluster in both units, an endpoint in common tells that they mean the same.
+/// Returns whether two units back up the same cluster to the same folder. If both units name their cluster, the names
+/// must match. Otherwise, one common endpoint is enough.
 fn takes_same_backups(old: &str, new: &str) -> bool {
     let both = |key: &str, ends: &[char]| {
         [old, new].map(|unit| unit.split_once(key)?.1.split(ends).next())

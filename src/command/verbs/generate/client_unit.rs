@@ -1,4 +1,5 @@
-//! The command of a unit that is a client of the cluster: a door, a gateway or a backup.
+//! Builds the command line of a systemd unit that is a client of the cluster: a door (etcd proxy), a gateway (JSON
+//! proxy) or a backup.
 
 use super::readable;
 use super::unit::{Account, with_targets};
@@ -9,24 +10,25 @@ use margay_engine::codes::{Code, Failure};
 use std::env::var_os;
 use std::path::PathBuf;
 
-/// The value of `ExecStart=`, and the files that it reads.
+/// The value of `ExecStart=`, and the paths of the files that the command reads.
 pub(super) struct ClientCommand {
     pub(super) line: String,
     pub(super) paths: Vec<String>,
 }
 
-/// What a unit runs.
+/// The subcommand that a unit runs.
 pub(super) struct Verb {
-    /// How messages call the service, such as `door`.
+    /// The name of the service in error messages, such as `door`.
     pub(super) noun: &'static str,
-    /// The verb and its options.
+    /// The subcommand and its options.
     pub(super) words: Vec<String>,
-    /// The options that name files, each with its file if it was given.
+    /// The options that take a file, each with its path if the user gave one.
     pub(super) files: Vec<(&'static str, Option<PathBuf>)>,
 }
 
 impl ClientCommand {
-    /// Adds the way to the cluster: the service does not get the variables of this shell.
+    /// Builds the command line, and adds the options for reaching the cluster: endpoints, TLS files, cluster name and
+    /// timeout. They must be explicit, because the service does not inherit the environment of this shell.
     pub(super) fn new(
         verb: Verb,
         account: &Account,
@@ -55,7 +57,8 @@ impl ClientCommand {
         words.push(format!("--endpoints={}", globals.addresses().join(",")));
         let own = globals.tls.apply()?;
         if own.mode != Some(Mode::Off) {
-            // The variables of this shell are likely to be those of an administrator.
+            // Refuse a certificate that comes from this shell's environment, because it probably belongs to an
+            // administrator.
             if own.certificate != globals.tls.explicit().certificate {
                 return Err(misused(format!(
                     "name the {noun}'s own certificate with --tls-cert and --tls-key, or say --tls off"

@@ -1,4 +1,4 @@
-//! `margay generate completion`: a script that completes verbs and options in a shell.
+//! `margay generate completion`: prints a shell script that completes subcommands and options.
 
 use crate::terminal::shell_word::quoted;
 use clap::{Args, Command};
@@ -25,8 +25,9 @@ impl Completion {
         if self.shell != Shell::Bash {
             return script(name);
         }
-        // For a name with a hyphen, the library's script for bash completes nothing after the first word. Only the
-        // lines that register it need the real name.
+        // If the program's name has a hyphen, the bash script of `clap_complete` completes nothing after the first
+        // word. So generate the script for a name with underscores, and put the real name only into the lines that
+        // register it.
         let plain = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
         let registered = |name: &str| format!(" -o default {name}\n");
         script(&plain).replace(&registered(&plain), &registered(&quoted(name)))

@@ -1,4 +1,5 @@
-//! `margay generate dashboard`: a dashboard for Grafana, with a panel for each row of the table of metrics.
+//! `margay generate dashboard`: prints a Grafana dashboard with a panel for each metric in `METRICS`, and with further
+//! panels for queues and for doors (etcd proxies).
 
 use crate::terminal::{Console, Outcome};
 use clap::Args;
@@ -6,12 +7,12 @@ use margay_engine::codes::Exit;
 use margay_node::monitor::table::{INFO, MACHINE, METRICS, Metric, Source};
 use serde_json::{Value, json};
 
-/// Panels in a line, and the size of each in Grafana's grid.
+/// The number of panels side by side. `WIDTH` and `HEIGHT` are the size of a panel, in units of Grafana's grid.
 const COLUMNS: usize = 3;
 const WIDTH: usize = 8;
 const HEIGHT: usize = 7;
 
-/// The nodes that the viewer has chosen.
+/// The PromQL selector for the nodes that the viewer has chosen in the dashboard.
 const SELECTOR: &str = r#"{job="$job",instance=~"$instance"}"#;
 
 /// Print a dashboard for Grafana
@@ -61,7 +62,8 @@ fn variables() -> Value {
     ])
 }
 
-/// The title of a panel, its gauges, how those of the nodes are combined, and their unit.
+/// The panels for queues. Each has a title, a regular expression for the names of its gauges, the PromQL operator that
+/// aggregates them across nodes, and a unit.
 const QUEUE_PANELS: [(&str, &str, &str, &str); 2] = [
     ("Items in queues", "queue_.*_items", "sum", "short"),
     (
@@ -72,7 +74,8 @@ const QUEUE_PANELS: [(&str, &str, &str, &str); 2] = [
     ),
 ];
 
-/// The title of a panel about etcd doors, its query, its legend and its unit. Doors have a job of their own.
+/// The panels for doors. Each has a title, a query, a legend and a unit. The queries do not use `SELECTOR`, because
+/// doors are scraped by a separate Prometheus job.
 const DOOR_PANELS: [(&str, &str, &str, &str); 6] = [
     (
         "Keyspace answers",
@@ -109,7 +112,7 @@ const DOOR_PANELS: [(&str, &str, &str, &str); 6] = [
     ),
 ];
 
-/// A row that is closed, since many clusters have no door.
+/// Returns the row with the panels for doors. It is collapsed, because many clusters have no door.
 fn door_row(id: usize, top: usize) -> Value {
     let panel = |(position, (title, query, legend, unit)): (usize, (&str, &str, &str, &str))| {
         let (x, y) = (
@@ -195,13 +198,13 @@ fn targets(metric: &Metric) -> Vec<Value> {
     if metric.labels != ["code"] {
         return vec![target("A", query, "")];
     }
-    // Most codes are zero, and would fill the legend.
+    // The series of most codes are zero, and would fill the legend. Show only the others, or the sum if all are zero.
     let all = format!("sum by (instance) ({query})");
     let shown = format!("{query} > 0 or on (instance) {all}");
     vec![target("A", shown, "")]
 }
 
-/// Grafana's name for the unit that the name of a metric ends with.
+/// Returns Grafana's name for the unit of a metric, which follows from the suffix of the metric's name.
 fn unit(metric: &Metric) -> &'static str {
     let units = [
         ("_bytes_total", "binBps"),

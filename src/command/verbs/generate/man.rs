@@ -1,4 +1,4 @@
-//! `margay generate man`: manual pages, with the texts of `--help`.
+//! `margay generate man`: generates manual pages from the texts of `--help`.
 
 use clap::{Args, Command};
 use margay_engine::codes::{Code, Failure};
@@ -14,7 +14,8 @@ pub(super) struct Man {
 }
 
 impl Man {
-    /// The first page, or a line that says where all were written.
+    /// Returns the program's main page. With `--to`, writes all pages instead, and returns a line that says where they
+    /// are.
     pub(super) fn text(&self, definitions: Command) -> Result<String, Failure> {
         let Some(folder) = &self.to else {
             let mut page = Vec::new();

@@ -1,5 +1,7 @@
-//! `margay generate`: prints files for other programs. They have the name of this binary, which may be somebody's own
-//! server.
+//! `margay generate`: generates configuration files, systemd units, monitoring rules, manual pages and similar files.
+//!
+//! Where the files name the program, they use the name of the running binary, because that may be a user's own server
+//! that is built on Margay.
 
 mod alerts;
 mod backup;
@@ -44,14 +46,15 @@ enum GenerateVerb {
     Project(project::Project),
 }
 
-/// A file, for programs.
+/// The JSON output of the subcommands that generate plain text.
 #[derive(Serialize)]
 struct Report {
     text: String,
 }
 
 impl Generate {
-    /// `definitions` gives those of the whole command line.
+    /// Runs the subcommand. `definitions` returns the clap definition of the whole command line, for completions and
+    /// manual pages.
     pub(super) fn execute(
         &self,
         console: &Console,
@@ -61,7 +64,7 @@ impl Generate {
         let named = || definitions().name(program::name());
         let text = match &self.verb {
             GenerateVerb::Systemd(systemd) => systemd.text(console, globals)?,
-            // These have a structure of their own for programs.
+            // These four subcommands print their own results, because their JSON output is structured.
             GenerateVerb::Config(config) => return config.execute(console, globals),
             GenerateVerb::Alerts(alerts) => return alerts.execute(console),
             GenerateVerb::Dashboard(dashboard) => return dashboard.execute(console),
@@ -74,7 +77,7 @@ impl Generate {
         Ok(Exit::Done)
     }
 
-    /// Whether it reads the configuration of a node.
+    /// Returns whether the subcommand reads the configuration of a node.
     pub(super) const fn reads_file(&self) -> bool {
         matches!(self.verb, GenerateVerb::Systemd(_))
     }

@@ -1,4 +1,5 @@
-//! `margay generate project`: a copy of `tests/template` under the user's name.
+//! `margay generate project`: creates a new Rust project by copying `tests/template`, and gives it the name that the
+//! user chose.
 
 use super::source::SourceChoice;
 use crate::terminal::shell_word;
@@ -24,7 +25,8 @@ const FILES: [(&str, &str); 8] = files![
     "tests/application.rs"
 ];
 
-/// Names that the project's other crates and programs have, or that Rust or Cargo keep for themselves.
+/// The names that a project cannot have: those of its dependencies and other programs, and those that Rust or Cargo
+/// reserve.
 const TAKEN: &str = "margay margay_client margay_json margay_machine schemars serde tokio visit visit_async \
     application std core alloc test build deps examples incremental abstract as async await become box break const \
     continue crate do dyn else enum extern false final fn for gen if impl in let loop macro match mod move mut \
@@ -47,7 +49,7 @@ pub(super) struct Project {
 }
 
 impl Project {
-    /// Writes the files, and says what to do next.
+    /// Writes the project's files, and returns instructions for the next steps.
     pub(super) fn text(&self) -> Result<String, Failure> {
         let source = self.source.chosen()?;
         let folder = self.to.clone().unwrap_or_else(|| self.name.clone().into());
@@ -76,7 +78,7 @@ impl Project {
         ))
     }
 
-    /// The machine stays `visits`; the package and its server get the name.
+    /// Renames the package and its server binary in a file of the template. The state machine keeps the name `visits`.
     fn adapted(&self, text: &str) -> String {
         let name = &self.name;
         text.replace("= \"visits\"", &format!("= \"{name}\""))

@@ -1,4 +1,8 @@
-//! `margay generate systemd --etcd` and `--gateway`. They take the options of their verbs, and refuse what those would.
+//! `margay generate systemd --etcd` and `--gateway`: print the systemd unit of a door (etcd proxy) or a gateway (JSON
+//! proxy).
+//!
+//! They take the options of `margay etcd` and `margay gateway`, and refuse what those subcommands would refuse. A
+//! binary without the feature `etcd` has a reduced `DoorOptions`, with only the options that a gateway shares.
 
 use super::client_unit::{ClientCommand, Verb, misused};
 use super::unit::{Account, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name};
@@ -49,7 +53,7 @@ impl DoorOptions {
 }
 
 impl ProxyUnit {
-    /// The unit, if one of these was asked for.
+    /// Returns the unit, or `None` if neither `--etcd` nor `--gateway` was given.
     pub(super) fn text(
         &self,
         account: &Account,

@@ -1,4 +1,4 @@
-//! Warns of files that the user of a unit cannot read, such as a key in the folder of root.
+//! Warns about files that the user of a systemd unit cannot read, such as a private key in root's home directory.
 
 use crate::terminal::Console;
 use std::os::unix::fs::MetadataExt;
@@ -8,7 +8,8 @@ use std::process::Command;
 const READ: u32 = 4;
 const ENTER: u32 = 1;
 
-/// It goes by the modes alone, and passes over a user or a file that does not exist yet.
+/// Prints a warning for each path that `user` cannot read. Considers only the permission bits, and skips a user or a
+/// file that does not exist yet.
 pub(super) fn warn<'a>(console: &Console, user: &str, paths: impl Iterator<Item = &'a str>) {
     let (Some(owner), Some(groups)) = (ids("-u", user), ids("-G", user)) else {
         return;
@@ -38,7 +39,8 @@ pub(super) fn warn<'a>(console: &Console, user: &str, paths: impl Iterator<Item 
     }
 }
 
-/// `id` knows the users of all sources, which a static program would not.
+/// Returns the user id or the group ids of `user` by running `id`. Unlike a statically linked program, `id` knows the
+/// users of all name services.
 fn ids(option: &str, user: &str) -> Option<Vec<u32>> {
     let output = Command::new("id")
         .args([option, user])

@@ -1,15 +1,18 @@
-//! `margay generate seccomp`: the system calls of a container that runs `margay` or `loadgen`.
+//! `margay generate seccomp`: prints a seccomp profile for a container that runs `margay` or `loadgen`.
 //!
-//! The default profiles of Docker and Podman refuse io_uring. This one allows it, and otherwise much less than they do.
+//! The default profiles of Docker and Podman forbid io_uring. This profile allows io_uring, and otherwise allows far
+//! fewer system calls than they do.
 
 use crate::terminal::{Console, Outcome};
 use margay_engine::codes::Exit;
 use serde_json::json;
 
-/// A call that is not here fails as unknown, so the C library tries an older one.
+/// The error for a system call that is not allowed. The call appears not to exist, so the C library falls back to an
+/// older call.
 const ENOSYS: u32 = 38;
 
-/// By subject. The last has what a runtime calls between loading the profile and starting the program.
+/// The allowed system calls, grouped by topic. The last group has those that a container runtime makes between loading
+/// the profile and starting the program.
 const CALLS: [&str; 8] = [
     "io_uring_setup io_uring_enter io_uring_register",
     "read write readv writev pread64 pwrite64 preadv pwritev preadv2 pwritev2 open openat close close_range lseek \

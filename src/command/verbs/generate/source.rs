@@ -1,4 +1,4 @@
-//! Where a generated project gets Margay from: a commit of a repository, or a folder.
+//! Chooses where a generated project gets its Margay dependencies from: a git repository or a local folder.
 
 use clap::Args;
 use core::fmt;
@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// What the template has in the place of the source.
+/// The text in the template's `Cargo.toml` that is replaced by the chosen source.
 const PLACEHOLDER: &str = "git = \"https://example.com/margay.git\"";
 
 /// The crates that the template depends on, and their folders among Margay's sources.
@@ -51,7 +51,7 @@ impl SourceChoice {
                 .with("reason", "this binary was not built from a repository")
                 .remedy("name Margay's repository with --git URL, or its sources with --path DIR")
         })?;
-        // Another repository need not have the commit of this binary.
+        // A repository that the user names may lack the commit from which this binary was built.
         let own = || self.git.is_none().then(own_commit).flatten();
         Ok(Source::Repository {
             url: url.to_owned(),
@@ -61,7 +61,7 @@ impl SourceChoice {
 }
 
 impl Source {
-    /// A file of the template, with this source in the place of the placeholder.
+    /// Returns the text of a template file, with the placeholder replaced by this source.
     pub(super) fn named_in(&self, text: &str) -> String {
         CRATES
             .iter()
@@ -79,7 +79,8 @@ impl Source {
             })
     }
 
-    /// The name and text of a folder's lock file. With it, Cargo takes the versions that Margay was tested with.
+    /// Returns the name and contents of `Cargo.lock` if the source is a folder that has one. With that file, Cargo uses
+    /// the versions of dependencies that Margay was tested with.
     pub(super) fn lock_file(&self) -> Option<(&'static str, String)> {
         let Self::Folder(folder) = self else {
             return None;
@@ -101,7 +102,8 @@ impl fmt::Display for Source {
     }
 }
 
-/// A release has its commit built in. Another build takes the one that its sources are at now.
+/// Returns the commit of this binary. A release has it built in. Any other build asks git for the current `HEAD` of the
+/// sources that it was built from.
 fn own_commit() -> Option<String> {
     option_env!("MARGAY_BUILT_AT")
         .map(str::to_owned)
@@ -113,7 +115,7 @@ fn own_commit() -> Option<String> {
         })
 }
 
-/// Text that can stand between the quotes of a manifest.
+/// Accepts text that can appear between double quotes in `Cargo.toml` without escaping.
 fn plain(text: &str) -> Result<String, String> {
     match text.is_empty() || text.contains(|it: char| it.is_control() || "\"\\".contains(it)) {
         true => Err("it must not be empty, or have quotes, backslashes or line breaks".to_owned()),
@@ -127,7 +129,8 @@ fn url(text: &str) -> Result<String, String> {
     url.ok_or_else(|| advice.to_owned())
 }
 
-/// The whole path, because Cargo would look for a relative one from the project.
+/// Checks that a folder has Margay's sources, and returns its absolute path. Cargo would resolve a relative path from
+/// the generated project.
 fn sources(text: &str) -> Result<String, String> {
     let folder = fs::canonicalize(text).map_err(|error| error.to_string())?;
     let folder = plain(&folder.to_string_lossy())?;

@@ -1,4 +1,5 @@
-//! `margay generate systemd`: the unit of a node. It takes the options of `run`, and refuses settings that `run` would.
+//! `margay generate systemd`: prints the systemd unit of a node. It takes the options of `margay run`, and refuses the
+//! settings that `run` would refuse. `proxy` and `backup` generate the other kinds of units.
 
 use super::backup::BackupUnits;
 use super::proxy::ProxyUnit;
@@ -17,8 +18,9 @@ use margay_node::config::{Config, Layers, Profile, SETTINGS, SecurityConfig, Sou
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// The setting of the port for metrics and probes, and what the unit gives it.
+/// The key of the setting for the address that serves metrics and health probes.
 const HTTP_LISTEN: &str = "http.listen";
+/// The port that the unit chooses if the operator has not set `http.listen`.
 const HTTP_PORT: u16 = 7480;
 
 /// Print a unit for a node, a door or a gateway, or write those for backups
@@ -49,7 +51,7 @@ pub(super) struct Systemd {
     backup: BackupUnits,
 }
 
-/// A node as a service. All paths are absolute.
+/// The description of a node as a systemd service. All paths are absolute.
 struct Service {
     user: String,
     binary: String,
@@ -79,7 +81,7 @@ impl Systemd {
         if options.layers(globals).get("data").is_none() {
             options.data = Some(format!("/var/lib/{}", program::name()));
         }
-        // An empty one is left to the settings, which refuse it.
+        // An empty path is left unchanged, so that the validation of the settings refuses it.
         if let Some(data) = options.data.as_mut().filter(|it| !it.is_empty()) {
             *data = absolute(Path::new(data))?;
         }
@@ -172,7 +174,7 @@ impl Service {
             + AT_BOOT)
     }
 
-    /// What the node reads and writes, and where links among that lead.
+    /// Returns the paths that the node reads and writes, including the targets of symbolic links among them.
     fn paths(&self, data: &str) -> Vec<String> {
         let profile = self
             .options
@@ -215,7 +217,8 @@ impl Service {
         Ok(words.join(" "))
     }
 
-    /// The settings that came from variables, and the HTTP port unless the operator has decided about it.
+    /// Returns the unit's `Environment=` lines. They have the settings that came from environment variables, and
+    /// `http.listen` unless the operator has set it.
     fn environment(&self) -> Result<String, Failure> {
         let mut lines = String::new();
         for setting in SETTINGS {
@@ -227,7 +230,7 @@ impl Service {
             self.layers.get(HTTP_LISTEN),
             None | Some((_, Source::Default))
         ) {
-            // The port is open to no more networks than the node is.
+            // Use the IP address that the node listens on, so that the HTTP port is exposed to no additional networks.
             let mut address = self.config.listen;
             if address.port() == HTTP_PORT {
                 return Err(Failure::new(Code::ValueRefused)

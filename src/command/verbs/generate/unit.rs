@@ -1,16 +1,16 @@
-//! What the units of nodes, doors, gateways and backups have in common.
+//! The parts that all generated systemd units share: those of nodes, etcd proxies, JSON gateways and backups.
 
 use super::unit_word::word;
 use margay_engine::codes::{Failure, program};
 use std::path::Path;
 
-/// Ports below this one take a capability.
+/// Binding a port below this number requires `CAP_NET_BIND_SERVICE`.
 pub(super) const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 
-/// The end of a unit that starts with its host.
+/// The last section of a unit that starts at boot.
 pub(super) const AT_BOOT: &str = "\n[Install]\nWantedBy=multi-user.target\n";
 
-/// Who runs a service, and the whole path of its program.
+/// The user that runs a service, and the absolute path of the service's binary.
 pub(super) struct Account {
     pub(super) user: String,
     pub(super) binary: String,
@@ -20,7 +20,7 @@ pub(super) fn unit_name() -> String {
     program::name().replace(|it: char| !it.is_alphanumeric() && !"_-.".contains(it), "-")
 }
 
-/// The paths, and where links among them lead.
+/// Returns the paths, each followed by its resolved path if that differs, as for a symbolic link.
 pub(super) fn with_targets<'a>(named: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut paths = Vec::new();
     for path in named {
@@ -32,12 +32,13 @@ pub(super) fn with_targets<'a>(named: impl IntoIterator<Item = &'a str>) -> Vec<
     paths
 }
 
+/// Formats the paths as the value of `RequiresMountsFor=`.
 pub(super) fn mounts(paths: &[String]) -> Result<String, Failure> {
     let words: Result<Vec<String>, _> = paths.iter().map(|it| word(it)).collect();
     Ok(words?.join(" "))
 }
 
-/// The sandbox of a service. It hides none of these paths.
+/// Returns the sandboxing directives of a service, relaxed so that none of `paths` is hidden from it.
 pub(super) fn sandbox(paths: &[String], has_privileged_port: bool) -> String {
     let is_below = |tops: &[&str]| {
         paths

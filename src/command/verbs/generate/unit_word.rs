@@ -1,12 +1,12 @@
-//! Words and paths as a unit of systemd needs them: see `systemd.syntax(7)`.
+//! Quotes and escapes words and paths for a systemd unit file. See `systemd.syntax(7)`.
 
 use margay_engine::codes::{Code, Failure};
 use std::path::{self, Component, Path};
 
-/// A word in a list, such as a path or an assignment of `Environment=`.
+/// Escapes one word of a list, such as a path or an assignment in `Environment=`.
 ///
 /// # Errors
-/// If it has a control character: not every directive can express one.
+/// Fails if the text has a control character, because not every directive can express one.
 pub(super) fn word(text: &str) -> Result<String, Failure> {
     if text.contains(char::is_control) {
         return Err(refused(text, "a unit cannot hold control characters"));
@@ -22,12 +22,12 @@ pub(super) fn word(text: &str) -> Result<String, Failure> {
     ))
 }
 
-/// An argument of `ExecStart=`, where `$` would begin a variable.
+/// Escapes an argument of `ExecStart=`, where `$` would otherwise begin a variable.
 pub(super) fn argument(text: &str) -> Result<String, Failure> {
     word(&text.replace('$', "$$"))
 }
 
-/// The program of `ExecStart=`.
+/// Escapes the path of the program in `ExecStart=`. Fails if the path has a quote, a backslash or `$`.
 pub(super) fn program(path: &str) -> Result<String, Failure> {
     if path.contains(['"', '\'', '\\', '$']) {
         return Err(refused(
@@ -38,7 +38,7 @@ pub(super) fn program(path: &str) -> Result<String, Failure> {
     word(path)
 }
 
-/// The path from the root, without `..`: a service does not run in the folder where its unit was made.
+/// Returns the absolute path, without `..`. A service does not run in the directory in which its unit was generated.
 pub(super) fn absolute(path: &Path) -> Result<String, Failure> {
     let whole = match path.components().any(|it| it == Component::ParentDir) {
         true => path.canonicalize(),

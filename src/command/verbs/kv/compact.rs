@@ -1,4 +1,4 @@
-//! `margay kv compact`: gives up the history of a keyspace with the machine `kv`.
+//! `margay kv compact`: discards the old revisions of a keyspace that runs the state machine `kv`.
 
 use super::store::{Handle, Store};
 use crate::terminal::{Console, Globals, Outcome};
@@ -17,7 +17,7 @@ pub(super) struct Compact {
     revision: Option<u64>,
 }
 
-/// The result, for programs.
+/// The JSON output of `margay kv compact`.
 #[derive(Serialize)]
 struct Report<'a> {
     keyspace: &'a str,

@@ -1,7 +1,8 @@
-//! `margay kv delete`: removes a key and its value, or all keys with a prefix.
+//! `margay kv delete`: deletes one key, or all keys with a prefix.
 //!
-//! A prefix is listed in pages, and each key is deleted by a command of its own. So no entry holds up a shard, and each
-//! deletion has its own version, from which a watch can go on. The machine `kv` deletes many keys in one revision.
+//! With the state machine `map`, the keys of a prefix are listed in pages, and each key is deleted by a separate
+//! command. No single log entry then blocks a shard for long, and each deletion has its own version, from which a watch
+//! can resume. The machine `kv` deletes many keys in one revision instead.
 
 use super::key::Key;
 use super::store::{Handle, PrintToken, Store, text_or_token};
@@ -15,7 +16,8 @@ use margay_resources::map::{self, CompareAndDelete, ComparedDelete, List, Map};
 use serde::Serialize;
 use std::time::Duration;
 
-/// Keys of a prefix that are deleted at once. Their events are a quarter of what a watcher may have pending.
+/// The number of keys of a prefix whose deletions are in flight at once. It is a quarter of the number of events that a
+/// watcher may have pending.
 const PAGE_KEYS: u32 = 256;
 
 /// Delete a key, if it is there
@@ -45,25 +47,25 @@ pub(super) struct Delete {
     token: PrintToken,
 }
 
-/// The result, for programs.
+/// The JSON output of `margay kv delete`.
 #[derive(Serialize)]
 struct Report {
     keyspace: String,
     key: Option<String>,
     key_hex: Option<String>,
-    /// Whether the key existed, with the version that was asked for.
+    /// Whether any key was deleted. False if the key did not exist, or did not have the version of `--if-version`.
     deleted: bool,
-    /// The version that it had, or still has; null if it did not exist.
+    /// The version that the key had, or still has; null if the key did not exist, and with `--prefix`.
     version: Option<u64>,
     deleted_count: u64,
-    /// Null without `--print-token`.
+    /// A token with which a later read can demand to see this deletion; null without `--print-token`.
     token: Option<String>,
 }
 
-/// The number of deleted keys with the version of the key, and the token.
+/// The result of a deletion: `((number of deleted keys, version of the key), token)`.
 type DeleteResult = ((u64, Option<u64>), Option<String>);
 
-/// How far the deletion of a prefix has come.
+/// The progress of deleting a prefix. Once `has_sent` is set, some keys may have been deleted.
 #[derive(Default)]
 struct Progress {
     deleted_count: u64,
@@ -131,7 +133,7 @@ impl Delete {
         })
     }
 
-    /// Returns the number of deleted keys.
+    /// Deletes all keys with the prefix, and returns their number.
     fn delete_prefix(&self, store: &mut Store, prefix: &[u8]) -> Result<u64, Failure> {
         let mut progress = Progress::default();
         let done = match store.handle() {
@@ -154,7 +156,7 @@ impl Delete {
                         "repeat the command when there is room: it deletes the keys that are left",
                     ))
             }
-            // Its own text may say that nothing was changed.
+            // Replace the failure, because its text may claim that nothing was changed.
             Err(failure) if progress.has_sent => Err(Failure::new(Code::OutcomeUnknown)
                 .with("reason", failure.summary())
                 .with("deleted", format!("at least {}", progress.deleted_count))
@@ -184,7 +186,8 @@ impl Delete {
                         page.entries.iter().map(|it| it.key.to_vec()).collect();
                     (keys, page.has_more)
                 })?;
-            // A token must also stand for the groups in which others have deleted the keys.
+            // For a token, open a session even if the group has no matching keys. Another client may have deleted them,
+            // and the token must cover those deletions too.
             if session.is_none() && (!keys.is_empty() || self.token.print_token) {
                 session = Some(store.open_session(group, self.token)?);
             }

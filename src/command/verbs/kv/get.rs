@@ -20,7 +20,7 @@ pub(super) struct Get {
     read_options: ReadOptions,
 }
 
-/// The value of a key, for programs. Without a value, all fields are null.
+/// The JSON output of `margay kv get`. If the key does not exist, `version`, `value` and `value_hex` are null.
 #[derive(Serialize)]
 struct Report {
     keyspace: String,

@@ -1,4 +1,4 @@
-//! One key of a keyspace, as `get` and `delete` take it.
+//! The command-line arguments with which `kv get`, `delete` and `watch` name a keyspace and a key.
 
 use crate::terminal::ByteFormat;
 use clap::Args;
@@ -19,10 +19,10 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// The bytes of the key.
+    /// Returns the bytes of the key.
     ///
     /// # Errors
-    /// If they are not written as the options say.
+    /// Fails if the argument is not valid in the chosen format, such as `--hex`.
     pub(super) fn bytes(&self) -> Result<Vec<u8>, Failure> {
         self.byte_format.read("key", &self.key)
     }

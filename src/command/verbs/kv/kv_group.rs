@@ -1,4 +1,7 @@
-//! What the verbs do in a keyspace with the machine `kv`. The version of a key is the revision of its last put.
+//! Implements the `margay kv` subcommands for a keyspace that runs the state machine `kv`.
+//!
+//! That machine numbers its changes with *revisions*, as etcd does. What the subcommands call the version of a key is
+//! the revision of its last put.
 
 use crate::cluster::keyspaces;
 use crate::terminal::refused;
@@ -15,45 +18,49 @@ use margay_resources::kv::{
 use std::cell::OnceCell;
 use std::time::Duration;
 
-/// The group of a keyspace with the machine `kv`. Each call has the whole timeout.
+/// A client for the only Raft group of a `kv` keyspace. Each call gets the full timeout.
 #[derive(Clone)]
 pub(super) struct KvGroup {
     pub(super) client: Client,
     pub(super) session: Session<Kv>,
     pub(super) endpoints: Vec<String>,
     pub(super) name: String,
-    /// Whether version 3 is in force. The verbs then act as the owner of the keyspace, who is above its users.
+    /// Whether version 3 of the machine is active. Requests are then sent as the owner of the keyspace, whom the
+    /// permissions of its users do not restrict.
     pub(super) takes_callers: OnceCell<bool>,
 }
 
-/// A key, as its group returned it.
+/// A key with its version and value, as read from its group.
 pub(super) struct KeyEntry {
     pub(super) key: Vec<u8>,
     pub(super) version: u64,
     pub(super) value_bytes: u64,
-    /// The value, its beginning, or nothing, depending on the request.
+    /// The value. It is truncated or empty if the request limited its length.
     pub(super) value: Vec<u8>,
 }
 
-/// Keys of one state.
+/// The keys of a range, all read from the same state of the store.
 pub(super) struct Listing {
     pub(super) entries: Vec<KeyEntry>,
-    /// Whether the limit has left out any.
+    /// Whether the limit on the number of keys has left any out.
     pub(super) has_more: bool,
-    /// The first change that the state lacks.
+    /// The position of the first change that the listing does not include.
     pub(super) before: Position,
 }
 
-/// What a put or a deletion has come to.
+/// The outcome of a put or a deletion.
 pub(super) struct ChangeResult {
-    /// The revision that it made, if it changed the key.
+    /// The revision that the operation created; `None` if it changed nothing.
     pub(super) revision: Option<u64>,
-    /// The version that it found.
+    /// The version that the key had before the operation; `None` if the key did not exist.
     pub(super) found: Option<u64>,
 }
 
 impl KvGroup {
-    /// Asks in a session: its opening tells the machine of a recovery, so the state before one is never read.
+    /// Runs a query, and passes its decoded answer to `read`.
+    ///
+    /// The query is sent in a session, because opening a session notifies the machine of a preceding recovery. So the
+    /// query never reads the state from before a recovery.
     pub(super) fn ask<Q: Query<Kv> + Copy, T>(
         &self,
         query: &Q,
@@ -63,7 +70,7 @@ impl KvGroup {
     where
         As<'static, Q>: Query<Kv>,
     {
-        // Both queries have the same answer.
+        // The query has the same type of answer with and without the wrapper `As`.
         let reply = match self.takes_callers()? {
             true => self
                 .session
@@ -100,7 +107,8 @@ impl KvGroup {
         Ok(*self.takes_callers.get_or_init(|| takes))
     }
 
-    /// Follows the pages of a range, all in the state of the first. Values are cut to `value_bytes_max`.
+    /// Reads all pages of a range, from the same state of the store as the first page. Truncates values to
+    /// `value_bytes_max`.
     pub(super) fn list(
         &self,
         range: Range<'_>,
@@ -131,7 +139,8 @@ impl KvGroup {
         }
     }
 
-    /// Copies a pair, and fetches what its page has left out of a long value.
+    /// Copies a key and its value from a page. If the page has only the beginning of a long value, fetches the rest, up
+    /// to `value_bytes_max`.
     pub(super) fn fetch_entry(
         &self,
         pair: &Pair<'_>,
@@ -156,7 +165,8 @@ impl KvGroup {
         })
     }
 
-    /// Sets a key if it has the expected version, which is 0 without a value. With a `ttl` it gets a lease of its own.
+    /// Sets a key, if its version is `expected` or `expected` is `None`. The version 0 means that the key must not
+    /// exist. With a `ttl`, the key gets a new lease, which deletes it after that time.
     pub(super) fn put(
         &self,
         mut put: Put<'_>,
@@ -174,13 +184,13 @@ impl KvGroup {
         }
         let changed = self.change(put.key, Step::Put(put).into(), expected)?;
         if let Some(id) = lease.filter(|_| changed.revision.is_none()) {
-            // If this fails, the unused lease ends by its time.
+            // If the revocation fails, the unused lease expires by its TTL.
             let _ = self.call_as_owner(Revoke(id));
         }
         Ok(changed)
     }
 
-    /// Makes one change of a key, if it has the expected version.
+    /// Commits `txn`, which changes `key`. If `expected` is given, the change happens only if the key has that version.
     pub(super) fn change<'a>(
         &self,
         key: &'a [u8],
@@ -198,7 +208,8 @@ impl KvGroup {
             (Some(_), Some(version)) => Some(version).filter(|it| *it > 0),
             (None, None) => None,
             (None, Some(_)) => self.version(key, Position::after(committed.revision))?,
-            // The text of the failure may say that nothing was changed.
+            // The change was applied. Replace a failure of this read, because its text may claim that nothing was
+            // changed.
             (Some(revision), None) => {
                 let found = self.version(key, Position::new(revision, 0));
                 found.map_err(|failure| {
@@ -219,7 +230,8 @@ impl KvGroup {
         Ok(listing.entries.first().map(|it| it.version))
     }
 
-    /// Deletes a prefix in one revision. If an older version has too many keys for that, pages of them go first.
+    /// Deletes all keys with a prefix in one revision, and adds their number to `count`. An older version of the
+    /// machine refuses that for too many keys. Pages of keys are then deleted first, until the rest is small enough.
     pub(super) fn delete_prefix(&self, prefix: &[u8], count: &mut u64) -> Result<(), Failure> {
         let mut range = Range::new(Keys::Prefix(prefix));
         range.pairs_max = 0;
@@ -243,7 +255,8 @@ impl KvGroup {
         }
     }
 
-    /// Compacts up to a revision, by default the newest. Returns the oldest that is left.
+    /// Discards the history before `revision`, which defaults to the newest revision. Returns the oldest revision that
+    /// is left.
     pub(super) fn compact(&self, revision: Option<u64>) -> Result<u64, Failure> {
         let newest = || self.status(QueryLevel::Linearizable).map(|it| it.revision);
         let revision = revision.map_or_else(newest, Ok)?;
@@ -254,13 +267,15 @@ impl KvGroup {
         }
     }
 
-    /// Events that say when to ask for changes. Without them a watch is only slower, so a failure needs no reason.
+    /// Subscribes to the events that signal new changes. A watch works without them, only more slowly, so a failure is
+    /// simply returned as `None`.
     pub(super) fn listen(&self) -> Option<Events<Moved>> {
         let events = self.session.events().ok()?;
         self.call(&Listen(true)).ok().map(|_| events)
     }
 
-    /// The largest value of a `map` needs two commands here, because a transaction has more around it.
+    /// Commits a transaction, and splits it over several commands if it is too large for one. That happens for the
+    /// largest values that a `map` accepts, because a transaction has more overhead than the command of a `map`.
     fn commit(&self, txn: &Txn<'_>) -> Result<Result<Committed, Refused>, Failure> {
         if self.takes_callers()? {
             return self.commit_as_owner(txn.clone().into());

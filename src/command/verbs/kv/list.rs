@@ -1,7 +1,7 @@
-//! `margay kv list`: lists the keys of a keyspace in the order of their bytes, across all groups.
+//! `margay kv list`: lists the keys of all groups of a keyspace, in byte order.
 //!
-//! Each group returns its keys in pages. The list is not a snapshot: a key that is written in the meantime may be
-//! missing. With the machine `kv` it is one.
+//! Each group returns its keys in pages. With the state machine `map`, the list is not a consistent snapshot: a key
+//! that is written during the listing may be missing. With the machine `kv`, the list is a consistent snapshot.
 
 use super::kv_group::{KeyEntry, KvGroup};
 use super::read_options::ReadOptions;
@@ -19,9 +19,9 @@ use std::ffi::OsString;
 /// Number of keys in a page.
 const PAGE_KEYS: u32 = 1_000;
 
-/// Number of characters of a value that fit in the table. A character has up to four bytes.
+/// The maximum number of characters of a value that the table shows.
 const SHOWN_CHARACTERS: usize = 40;
-/// Number of bytes to request for that many characters.
+/// The number of bytes to request for `SHOWN_CHARACTERS` characters, each of which has up to four bytes.
 const SHOWN_BYTES: u32 = 160;
 
 const _: () = assert!(SHOWN_BYTES as usize >= 4 * SHOWN_CHARACTERS);
@@ -60,7 +60,7 @@ pub(super) struct List {
     read_options: ReadOptions,
 }
 
-/// The keys, for programs.
+/// The JSON output of `margay kv list`.
 #[derive(Serialize)]
 struct Report {
     keyspace: String,
@@ -69,7 +69,7 @@ struct Report {
     has_more: bool,
 }
 
-/// A key. Its value is null with `--keys-only`.
+/// One key of the JSON output. Its value is null with `--keys-only`.
 #[derive(Serialize)]
 struct ReportKey {
     key: Option<String>,
@@ -80,7 +80,7 @@ struct ReportKey {
     value_hex: Option<String>,
 }
 
-/// The keys to list, and how much of their values.
+/// Which keys to list, and how many bytes of each value to fetch.
 struct ListRequest {
     prefix: Vec<u8>,
     after: Option<Vec<u8>>,
@@ -166,7 +166,8 @@ impl List {
         table(&header[..shown], rows)
     }
 
-    /// The beginning of a value, as far as it fits on a line. No whole value is printed with the mark at its end.
+    /// Formats as much of a value as fits into the table. A truncated value ends with `\..`, which never ends the
+    /// escaped form of a complete value.
     fn beginning(&self, entry: &KeyEntry) -> String {
         let mut shown = entry.value.as_slice();
         loop {
@@ -183,7 +184,7 @@ impl List {
 }
 
 impl ListRequest {
-    /// The keys of one state, and whether there are more than requested.
+    /// Lists the keys of a `kv` keyspace in the state `at`. Also returns whether the limit has left any out.
     fn at(
         &self,
         kv: &KvGroup,
@@ -198,7 +199,7 @@ impl ListRequest {
         Ok((listing.entries, listing.has_more))
     }
 
-    /// The keys of all groups, and whether there are more than requested.
+    /// Lists the keys of all groups of a `map` keyspace. Also returns whether the limit has left any out.
     fn all(
         &self,
         store: &mut Store,

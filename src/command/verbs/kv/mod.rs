@@ -1,9 +1,13 @@
-//! `margay kv`: reads and writes keys and values from a shell, in keyspaces with the machine `map` or `kv`.
+//! `margay kv`: reads and writes keys and values from a shell.
+//!
+//! The subcommands work with two built-in state machines. A `map` may be spread over several Raft groups, and keeps
+//! only the current values. A `kv` has one group, and also keeps old revisions, as etcd does.
 //!
 //! ```text
-//!   get, put, delete, list, watch ──> store: which group has the key? ──> client
-//!                 └──> reading: at which replica, and how fresh?
-//!                 └──> revisions: the same with the machine `kv`
+//!   get, put, delete, list, watch, compact
+//!     ├──> store          connects to the keyspace, and finds the group of a key
+//!     ├──> read_options   chooses the replica to read from, and how fresh the answer must be
+//!     └──> kv_group       implements the operations for the machine `kv`
 //! ```
 
 mod compact;

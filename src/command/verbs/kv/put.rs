@@ -52,25 +52,25 @@ pub(super) struct Put {
     token: PrintToken,
 }
 
-/// The result, for programs.
+/// The JSON output of `margay kv put`.
 #[derive(Serialize)]
 struct Report {
     keyspace: String,
     key: Option<String>,
     key_hex: Option<String>,
     written: bool,
-    /// The present version of the key; null if it has no value.
+    /// The version of the key after the command; null if the key does not exist.
     version: Option<u64>,
-    /// The version of the old value; null if there was none.
+    /// The version of the value that was overwritten; null if none was.
     replaced: Option<u64>,
-    /// Null without `--print-token`.
+    /// A token with which a later read can demand to see this write; null without `--print-token`.
     token: Option<String>,
 }
 
-/// The result of the command.
+/// The outcome of a put.
 enum Effect {
     Written(Written),
-    /// The key has another version than expected: this one, or none.
+    /// The key does not have the expected version. Holds its actual version, or `None` if the key does not exist.
     Differs(Option<u64>),
 }
 
@@ -142,7 +142,7 @@ impl Put {
             let (written, token) = store.run(group, &Set { key, value }, self.token)?;
             return Ok((Effect::Written(written.map_err(full)?), token));
         };
-        // Versions begin with 1.
+        // Versions begin at 1, so `--if-version 0` means that the key must not exist.
         let expected = Some(expected).filter(|version| *version > 0);
         let command = CompareAndSet {
             key,
@@ -161,7 +161,7 @@ impl Put {
         Ok((effect, token))
     }
 
-    /// The most bytes of key and value together that fit into the command.
+    /// Returns the maximum combined size of key and value that fits into one command.
     fn bytes_max(&self, key: &[u8]) -> usize {
         let (mut empty, value) = (Vec::new(), &[][..]);
         match self.if_version {
@@ -176,11 +176,11 @@ impl Put {
                 .encode(&mut empty);
             }
         }
-        // The length of a large value takes two bytes more than that of an empty one.
+        // The encoded length of a large value takes two more bytes than the length of the empty value.
         COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES - (empty.len() - key.len() + 2)
     }
 
-    /// The value; `None` if it is in a file that is too large to be read.
+    /// Returns the value from the argument or from `--file`. Returns `None` if the file is too large for a command.
     fn value(&self) -> Result<Option<Vec<u8>>, Failure> {
         match (&self.value, &self.file) {
             (Some(value), _) => self.byte_format.read("value", value).map(Some),

@@ -1,4 +1,7 @@
-//! The options of the verbs that read: at which replica, and how fresh the answer must be.
+//! The options of the `margay kv` subcommands that read. They choose the replica to read from, and how fresh the answer
+//! must be.
+//!
+//! A *token*, which a write prints with `--print-token`, makes a later read see that write.
 
 use super::store::Store;
 use crate::cluster::{NamedNode, node_name, node_names};
@@ -64,14 +67,14 @@ fn replica(text: &str) -> Result<Replica, String> {
 }
 
 impl ReadSource {
-    /// Why the options exclude each other, if they do.
+    /// Returns an error message if `--level` and `--from` conflict.
     pub(super) fn conflict(&self) -> Option<&'static str> {
         let is_at_leader = matches!(self.from, None | Some(Replica::Chosen(ReadAt::Leader)));
         (self.level == Some(Level::Bounded) && !is_at_leader)
             .then_some("only the leader has a lease: with `--level bounded`, leave out `--from`")
     }
 
-    /// The level, if the user has named one.
+    /// Returns the consistency level, if the user has chosen one.
     pub(super) fn level(&self) -> Option<QueryLevel> {
         self.level.map(|level| match level {
             Level::Causal => QueryLevel::Causal,
@@ -81,10 +84,10 @@ impl ReadSource {
         })
     }
 
-    /// Makes the store read these groups at the replica that the user has named.
+    /// Makes the store read these groups at the replica that `--from` names.
     ///
     /// # Errors
-    /// The cluster has no such node, or it lacks a replica of one of the groups.
+    /// Fails if the cluster has no such node, or if the node lacks a replica of one of the groups.
     pub(super) fn apply_to(&self, store: &mut Store, groups: &[GroupId]) -> Result<(), Failure> {
         let map = store.map();
         let read_at = match &self.from {
@@ -108,15 +111,15 @@ impl ReadSource {
 }
 
 impl ReadOptions {
-    /// The state to read, with the machine `kv`.
+    /// Returns the revision at which to read a `kv` keyspace, which by default is the current one.
     pub(super) fn at(&self) -> At {
         self.revision.map_or(At::Now, At::Revision)
     }
 
-    /// The tokens. They are read before the cluster is asked.
+    /// Parses the tokens of `--at-least`. Called before the keyspace is opened.
     ///
     /// # Errors
-    /// One is not whole.
+    /// Fails if a token is malformed, for example because it is incomplete.
     pub(super) fn tokens(&self) -> Result<Vec<Token>, Failure> {
         let tokens: Result<_, MalformedToken> = self.at_least.iter().map(|it| it.parse()).collect();
         tokens.map_err(|error| {
@@ -124,10 +127,10 @@ impl ReadOptions {
         })
     }
 
-    /// Makes the store read these groups as the options say. Returns the level for its queries.
+    /// Makes the store read these groups as the options specify. Returns the consistency level for its queries.
     ///
     /// # Errors
-    /// See [`ReadSource::apply_to`]. Also if the cluster refuses a token.
+    /// Fails like [`ReadSource::apply_to`], if the cluster refuses a token, or if `--revision` is given for a `map`.
     pub(super) fn apply_to(
         &self,
         store: &mut Store,

@@ -1,4 +1,7 @@
-//! Finds the keys of a keyspace, in whichever groups they are.
+//! Connects the `margay kv` subcommands to a keyspace that runs the state machine `map` or `kv`, and finds the Raft
+//! group of each key.
+//!
+//! On request, a write returns a *token*. A later read that presents the token is guaranteed to see the write.
 
 use super::kv_group::KvGroup;
 use crate::cluster::keyspaces;
@@ -14,13 +17,13 @@ use margay_resources::map::{Full, Map};
 use margay_wire::admin::{self, Slots};
 use std::time::Duration;
 
-/// The keyspace must have one of these.
+/// The state machines that the `kv` subcommands support.
 const MACHINES: &[&str] = &["map", "kv"];
 
-/// How long to wait until the session is closed. After that, it ends by its timeout.
+/// How long to wait for the sessions to close. A session that is still open then expires by its own timeout.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A keyspace by its machine, with the whole timeout for each call.
+/// A client handle for the keyspace, typed by its machine. Each call through it gets the full timeout.
 #[derive(Clone)]
 pub(super) enum Handle {
     Map(Keyspace<Map>),
@@ -42,7 +45,7 @@ impl Store {
     /// Connects to the cluster and finds the keyspace.
     ///
     /// # Errors
-    /// When no node answers, the keyspace does not exist, or it has another machine.
+    /// Fails if no node answers, if the keyspace does not exist, or if it runs neither `map` nor `kv`.
     pub(super) fn open(console: &Console, globals: &Globals, name: &str) -> Result<Self, Failure> {
         let deadline = globals.deadline();
         let options = Options::default();
@@ -70,10 +73,10 @@ impl Store {
         })
     }
 
-    /// Goes on with another handle of the client.
+    /// Replaces the client by one that `change` derives from it, for example to read at another replica.
     ///
     /// # Errors
-    /// The keyspace is gone.
+    /// Fails if the keyspace no longer exists.
     pub(super) fn change_client(
         &mut self,
         change: impl FnOnce(&Client) -> Client,
@@ -87,7 +90,7 @@ impl Store {
         changed.map_err(|error| self.failure(error))
     }
 
-    /// The nodes and groups of the cluster.
+    /// Returns the cluster map, which lists the nodes and groups.
     pub(super) fn map(&self) -> &admin::Map {
         self.client.driver().map()
     }
@@ -96,10 +99,10 @@ impl Store {
         self.handle.clone()
     }
 
-    /// Checks an option that only the machine `kv` has.
+    /// Checks the use of an option that only the machine `kv` supports.
     ///
     /// # Errors
-    /// It is given, and the keyspace is a `map`.
+    /// Fails if the option is given and the keyspace is a `map`.
     pub(super) fn require_kv_for(&self, option: &str, is_given: bool) -> Result<(), Failure> {
         if !is_given || matches!(self.handle, Handle::Kv(_)) {
             return Ok(());
@@ -107,7 +110,7 @@ impl Store {
         Err(self.needs_kv_failure(option))
     }
 
-    /// Why a `map` refuses what only the machine `kv` has.
+    /// Returns the failure for using an option or subcommand with a `map` although it needs the machine `kv`.
     pub(super) fn needs_kv_failure(&self, option: &str) -> Failure {
         refused::keyspace(&self.name)
             .because(format!(
@@ -116,17 +119,17 @@ impl Store {
             .remedy("margay keyspace create NAME --machine kv   has old revisions and leases")
     }
 
-    /// The groups that may have keys.
+    /// Returns the groups over which the keyspace spreads its keys.
     pub(super) fn groups(&self) -> Vec<GroupId> {
         self.slots.groups()
     }
 
-    /// The group that has this key.
+    /// Returns the group that is responsible for this key.
     pub(super) fn group_of(&self, key: &[u8]) -> GroupId {
         self.slots.group_of(key)
     }
 
-    /// The client, with the time that is left for the whole verb.
+    /// Returns the client, with its timeout limited to the time that is left for the subcommand.
     pub(super) fn client(&self) -> Client {
         self.client.within(self.left())
     }
@@ -140,10 +143,11 @@ impl Store {
         self.deadline = Deadline::after(self.timeout);
     }
 
-    /// Opens a session in which to write. If a token is wanted, this makes sure before that the group can give one.
+    /// Opens a session for writing. If the user wants a token, this also checks that the group can issue one, before
+    /// anything is written.
     ///
     /// # Errors
-    /// Why there is no session, or no token.
+    /// Fails if the session cannot be opened, or if the wanted token is not available.
     pub(super) fn open_session(
         &self,
         group: &Session<Map>,
@@ -155,10 +159,10 @@ impl Store {
         Ok(session.within(self.timeout))
     }
 
-    /// Runs a command in a group, exactly once. Returns its output, and the token if one is wanted.
+    /// Runs a command in a group, exactly once. Returns its output, and a token if the user wants one.
     ///
     /// # Errors
-    /// Why there is no output, and whether the command may have been applied.
+    /// Returns why there is no output. The failure also says whether the command may have been applied.
     pub(super) fn run<C: Command<Map>>(
         &self,
         group: &Session<Map>,
@@ -173,10 +177,10 @@ impl Store {
         ))
     }
 
-    /// The token of all that was written so far, if one is wanted.
+    /// Returns a token that covers all writes so far, if the user wants one.
     ///
     /// # Errors
-    /// A group does not answer, or is too old for tokens.
+    /// Fails if a group does not answer, or if its version is too old for tokens.
     pub(super) fn token(&self, wanted: PrintToken) -> Result<Option<String>, Failure> {
         let token = wanted
             .print_token
@@ -187,10 +191,10 @@ impl Store {
             .map(|it| it.to_string()))
     }
 
-    /// Asks a group without a session, and decodes the answer.
+    /// Runs a query in a group without opening a session, and passes the decoded answer to `read`.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Returns why there is no answer.
     pub(super) fn ask<Q: Query<Map>, T>(
         &self,
         group: &Session<Map>,
@@ -210,7 +214,7 @@ impl Store {
 
 impl Drop for Store {
     fn drop(&mut self) {
-        // A session that is not closed ends by its timeout.
+        // If closing fails, the sessions expire by their timeout.
         let _ = self.client.within(CLOSE_TIMEOUT).close();
     }
 }
@@ -223,7 +227,8 @@ pub(super) struct PrintToken {
     pub(super) print_token: bool,
 }
 
-/// What a write prints for people. A token stands alone, so that a shell can keep it in a variable.
+/// Returns the text output of a write. If there is a token, the output is only the token, so that a shell can capture
+/// it in a variable, and `text` is printed as a note.
 pub(super) fn text_or_token(console: &Console, text: String, token: Option<&str>) -> String {
     match token {
         Some(token) => {
@@ -234,7 +239,7 @@ pub(super) fn text_or_token(console: &Console, text: String, token: Option<&str>
     }
 }
 
-/// The error when a group is full, and accepts nothing that would grow it.
+/// Returns the failure for a group that has reached its size limit, and so refuses writes that would grow it.
 pub(super) fn full_failure(keyspace: &str, full: Full) -> Failure {
     refused::keyspace(keyspace)
         .because("the group of this key is full")

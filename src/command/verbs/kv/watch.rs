@@ -1,4 +1,7 @@
-//! `margay kv watch`: prints the changes of a key or a prefix as they happen, one in each line.
+//! `margay kv watch`: prints the changes of a key or a prefix as they happen, one per line.
+//!
+//! For the state machine `map`, the client's `Watcher` delivers the changes. For the machine `kv`, this file queries
+//! the history of changes itself.
 
 use super::key::Key;
 use super::kv_group::KvGroup;
@@ -14,10 +17,11 @@ use margay_resources::kv::{Changes, Keys, Moved, Position, Range, Refused};
 use serde::Serialize;
 use std::time::Duration;
 
-/// The pause between two looks whether anybody reads the output.
+/// The interval between two checks whether the standard output still has a reader.
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// With the machine `kv`, a watch asks after this many looks without an event, which is a second.
+/// With the machine `kv`, the number of `POLL_PAUSE` intervals without an event after which the watch queries for
+/// changes anyway. They add up to one second.
 const POLLS_MAX: usize = 5;
 
 /// Print the changes of a key as they happen
@@ -53,7 +57,7 @@ pub(super) struct Watch {
     source: ReadSource,
 }
 
-/// A change, for programs.
+/// One line of the JSON output.
 #[derive(Serialize)]
 struct Line {
     version: u64,
@@ -135,7 +139,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Prints news that have no line among the results.
+    /// Prints a message about an update that has no line in the results, such as an interruption or an omitted change.
     fn print_notice(&self, console: &Console, notice: &Update, is_interrupted: &mut bool) {
         let byte_format = self.key.byte_format;
         if let Update::Interrupted(why) = notice {
@@ -180,7 +184,8 @@ impl Watch {
     }
 }
 
-/// The watch of the machine `kv`. Events only say when to ask, so it loses nothing with them or with its session.
+/// The watch for the machine `kv`. Changes are fetched by queries, and events only signal when to query. So no change
+/// is missed if an event or the session is lost.
 impl Watch {
     fn follow(&self, console: &Console, kv: &KvGroup, key: &[u8]) -> Result<(), Failure> {
         let keys = if self.prefix {
@@ -215,7 +220,7 @@ impl Watch {
         self.source.level().unwrap_or(QueryLevel::Linearizable)
     }
 
-    /// Prints the present values if they are wanted. Returns the first change to print.
+    /// Returns the position of the first change to print. With `--after 0`, first prints all current values.
     fn begin(
         &self,
         console: &Console,
@@ -251,7 +256,8 @@ impl Watch {
         Ok(Position::after(after))
     }
 
-    /// Prints a page of changes, and moves `changes` past each. Returns whether the watch has caught up.
+    /// Fetches and prints one page of changes, and advances `changes` past each printed change. Returns whether the
+    /// watch has caught up.
     fn pull(
         &self,
         console: &Console,
@@ -262,7 +268,7 @@ impl Watch {
         let asked = *changes;
         kv.ask(&asked, self.level(), |page| {
             let page = match page {
-                // A new session may read at a replica that is behind the last one.
+                // A new session may read from a replica that lags behind the previous replica.
                 Err(Refused::FutureRevision) => return Ok(true),
                 page => page.map_err(|why| kv.refused(why))?,
             };
@@ -289,7 +295,8 @@ fn is_outage(failure: &Failure) -> bool {
     matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown)
 }
 
-/// Waits until the store has moved, for a second at most. Drops a bell whose session has ended.
+/// Waits for an event that signals a change of the store, for at most one second. Clears `wakeups` if its session has
+/// ended.
 fn wait(wakeups: &mut Option<Events<Moved>>) {
     for _ in (0..POLLS_MAX).take_while(|_| has_reader()) {
         let Some(events) = wakeups else {
@@ -300,7 +307,7 @@ fn wait(wakeups: &mut Option<Events<Moved>>) {
         if matches!(next, Err(EventError::TimedOut)) {
             continue;
         }
-        // One question answers all events that have come.
+        // Drain the pending events, because the next query covers all of them.
         while next.is_ok() {
             next = events.next_within(Duration::ZERO);
         }
@@ -311,7 +318,8 @@ fn wait(wakeups: &mut Option<Events<Moved>>) {
     }
 }
 
-/// A reader of the lines cannot be told to discard what it has.
+/// Returns the failure for a watch that was reset. The watch cannot continue, because the consumer of the output would
+/// have to discard earlier lines, and the output cannot express that.
 fn cannot_go_on(why: ResetReason) -> Failure {
     refused::because(why).remedy("begin again with all present values: --after 0")
 }

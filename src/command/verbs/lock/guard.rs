@@ -1,14 +1,18 @@
-//! The parent of the command. It kills the command if `margay lock` cannot, because it was killed or stopped itself.
+//! The guard: a helper process that starts the user's command for `margay lock`, and kills it when its deadline passes.
 //!
-//! It adopts the orphans of the command, so nothing that the command starts gets away. It ends when all of that has.
+//! The command must not outlive its lock, even if `margay lock` itself is killed or stopped. So `margay lock` keeps
+//! sending the guard later deadlines over a channel. The guard kills the command and all its descendants when the
+//! latest deadline passes, or when the channel closes. As a subreaper, the guard adopts orphaned descendants, so none
+//! can escape. It exits when they have all ended. `margay queue work` uses the guard in the same way, for the lease of
+//! an item.
 //!
 //! ```text
 //!   margay lock                        guard
 //!               <── READY ──────────
 //!               ─── ALLOW, stdin ───>  starts the command, and leaves the session of the terminal
 //!               <── STARTED, FAILED ─
-//!               ─── ALLOW .. ───────>
-//!               <── EXPIRED ────────   the last deadline has passed: kills, as it does when the line is closed
+//!               ─── ALLOW .. ───────>  moves the deadline
+//!               <── EXPIRED ────────   the latest deadline has passed, so the guard kills the command
 //!               <── ENDED ──────────
 //! ```
 
@@ -26,28 +30,30 @@ use std::os::fd::OwnedFd;
 use std::process::Command;
 use std::time::Duration;
 
-/// The command may run until this time. The first one brings its standard input.
+/// Allows the command to run until the time in the message, on the clock of `now_ns`. The first such message also
+/// carries the command's standard input.
 pub(super) const ALLOW: u8 = 1;
-/// With the id of the guard in `/proc`.
+/// Reports that the guard is ready. The message has the guard's process id, as `/proc` shows it.
 pub(super) const READY: u8 = 2;
-/// With the id of the command.
+/// Reports that the command has started. The message has its process id.
 pub(super) const STARTED: u8 = 3;
-/// With the number of the error.
+/// Reports that the command could not be started. The message has the `errno`.
 pub(super) const FAILED: u8 = 4;
-/// It comes before the end of a command that may have outlived its deadline.
+/// Reports that the deadline has passed. If the command may have outlived its deadline, this message precedes `ENDED`.
 pub(super) const EXPIRED: u8 = 5;
-/// With the wait status of the command.
+/// Reports that the command has ended. The message has its wait status.
 pub(super) const ENDED: u8 = 6;
 
-/// The longest pause between two looks at the clock, which also runs while the machine is suspended.
+/// The longest interval between two checks of the deadline. The clock also advances while the host is suspended.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
-/// The pause between two attempts to kill processes that are out of reach.
+/// The pause between two attempts to kill processes that this user may not signal.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// What the guard's process does.
+/// Runs the guard process. `words` are the command and its arguments.
 pub(super) fn run(words: &[OsString]) -> io::Result<()> {
-    // Signals are for the command. The end of a child cuts a pause short.
+    // Signals are meant for the command, so the guard catches them instead of dying. A caught `SIGCHLD` also ends a
+    // wait on the channel early.
     let signals = Signals::catch();
     set_child_subreaper(Some(getpid()))?;
     let (channel, id) = (Channel::inherited()?, Process::this()?.id);
@@ -64,7 +70,8 @@ pub(super) fn run(words: &[OsString]) -> io::Result<()> {
         channel.send(EXPIRED, 0, None);
         return Ok(());
     }
-    // The witness has seen these, so `margay lock` believes that the command has got them.
+    // These signals reached the process group before the command existed. The witness (the helper that detects signals
+    // to the whole group) has seen them, so `margay lock` assumes that the command got them. They are forwarded below.
     let missed = signals.take_all();
     let command = match spawn(words, input) {
         Ok(command) => command,
@@ -74,7 +81,8 @@ pub(super) fn run(words: &[OsString]) -> io::Result<()> {
             return Ok(());
         }
     };
-    // What stops or kills the process group must not reach its guard. Only the leader of a group is refused.
+    // Leave the process group, so that a signal that stops or kills the whole group does not reach the guard. `setsid`
+    // fails only for the leader of a process group.
     let _ = setsid();
     for signal in missed {
         let _ = kill_process(command, signal);
@@ -92,7 +100,7 @@ pub(super) fn run(words: &[OsString]) -> io::Result<()> {
 fn spawn(words: &[OsString], input: OwnedFd) -> io::Result<Pid> {
     let mut command = Command::new(&words[0]);
     let child = match command.args(&words[1..]).stdin(input.try_clone()?).spawn() {
-        // A shell runs a script that has no `#!` line.
+        // Let a shell run a script that has no `#!` line.
         Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
             let mut shell = Command::new("/bin/sh");
             shell.args(["-c", r#"exec "$0" "$@""#]).args(words);
@@ -109,7 +117,8 @@ struct Guard {
 }
 
 impl Guard {
-    /// Waits until the command and all that it has started have ended, or must end. Returns whether they must.
+    /// Waits until the command and all its descendants have ended, and then returns `false`. Returns `true` as soon as
+    /// the deadline passes or the channel closes, which means that they must be killed.
     fn wait_until_expired(&self, mut until_ns: u64) -> bool {
         loop {
             let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
@@ -140,7 +149,8 @@ impl Guard {
         }
     }
 
-    /// Collects the children that have ended. Returns whether others are left.
+    /// Reaps the children that have ended, and sends `ENDED` if the command is among them. Returns whether any children
+    /// are left.
     fn reap(&self) -> bool {
         loop {
             match wait(WaitOptions::NOHANG) {

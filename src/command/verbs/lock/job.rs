@@ -1,10 +1,15 @@
-//! The command that runs under a lock or a lease, with all that it starts.
+//! Controls a *job*: the user's command that runs under a lock or a queue item's lease, with all processes that it
+//! starts.
 //!
-//! It stays in the process group of `margay lock`, so the terminal, the shell and the other programs of a pipeline
-//! treat it as if nothing stood between. Its processes are found by their descent instead.
+//! The command stays in the process group of `margay lock`, so that the terminal, the shell and the other programs of a
+//! pipeline treat it as if it had been started directly. The job therefore has no process group of its own, and its
+//! processes are found by their ancestry instead.
+//!
+//! Two helper processes are involved. The *guard* starts the command, and kills the job when its deadline passes. The
+//! *witness* reports which signals were sent to the whole process group, and so have already reached the command.
 //!
 //! ```text
-//!   margay lock ──┬── guard ──── command ──── what it starts
+//!   margay lock ──┬── guard ──── command ──── the command's descendants
 //!                 └── witness
 //! ```
 
@@ -27,52 +32,53 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-/// The pause between two looks at the command, the signals and the lock.
+/// The interval at which the command, the signals and the lock are polled.
 pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(10);
 
-/// How long a process may take to die of SIGKILL. One that waits for a disk takes longer.
+/// How long to wait for a process to die of SIGKILL. A process that is blocked on a disk can take longer.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What shells end with if a command is not found, or cannot be run.
+/// The exit code of a shell for a command that is not found.
 const NOT_FOUND: i32 = 127;
+/// The exit code of a shell for a command that cannot be executed.
 const NOT_RUNNABLE: i32 = 126;
 
-/// A command and its guard. Dropping it ends the guard, and leaves the command alone.
+/// A command with its guard and witness. Dropping the job kills these two helpers, but not the command.
 pub(crate) struct Job {
     guard: Subprocess,
     guard_state: GuardState,
     witness: Witness,
     this: Process,
-    /// The descendants of the guard; `None` before it is ready.
+    /// The descendants of the guard; `None` until the guard is ready.
     guarded: Option<ProcessTree>,
-    /// Where they are if the guard is killed.
+    /// The new descendants of this process, which adopts the job's processes if the guard is killed.
     adopted: ProcessTree,
-    /// Takes the place of the standard input of this process.
+    /// The command's standard input; `None` to pass on the standard input of this process.
     input: Option<OwnedFd>,
     until_ns: u64,
     stage: Stage,
 }
 
-/// How far the command has come.
+/// The state of the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     NotStarted,
-    /// It cannot be started, by the error of this number.
+    /// The command could not be started. Holds the `errno`.
     Failed(i32),
     Running,
     Ended {
         status: ExitStatus,
-        /// Whether its deadline had not passed.
+        /// Whether the command ended before the guard reported that the deadline had passed.
         is_in_time: bool,
     },
 }
 
-/// What has become of the guard.
+/// What is known about the guard process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GuardState {
-    /// It has seen the deadline pass, and kills.
+    /// Whether the guard has reported that the deadline has passed. It then kills the job.
     pub(crate) has_expired: bool,
-    /// How it has ended. It ends well when no process of the command is left.
+    /// The guard's exit status, once it has exited. Success means that no process of the job is left.
     pub(crate) end: Option<ExitStatus>,
     command: Option<u64>,
 }
@@ -96,7 +102,7 @@ impl Job {
         })
     }
 
-    /// The command gets this file as its standard input.
+    /// Makes `input` the standard input of the command.
     pub(crate) fn with_input(mut self, input: OwnedFd) -> Self {
         self.input = Some(input);
         self
@@ -110,12 +116,13 @@ impl Job {
         self.guard_state
     }
 
-    /// Whether the command may have been started.
+    /// Returns whether the guard has been given a deadline, so that the command may have been started.
     pub(crate) const fn was_allowed(&self) -> bool {
         self.until_ns > 0
     }
 
-    /// The command may run until this time. Does nothing before the guard is ready.
+    /// Allows the command to run until `until_ns`, on the clock of `now_ns`. Does nothing before the guard is ready, or
+    /// if that time has passed or is no later than the current deadline.
     pub(crate) fn allow(&mut self, until_ns: u64) {
         if self.guarded.is_some() && until_ns > self.until_ns.max(now_ns()) {
             let own = io::stdin();
@@ -126,7 +133,7 @@ impl Job {
         }
     }
 
-    /// Waits a moment for the guard, and takes in all that it has said.
+    /// Waits up to `POLL_PAUSE` for a message from the guard, and handles all messages that have arrived.
     pub(crate) fn poll_guard(&mut self) {
         if self.guard_state.end.is_some() {
             return std::thread::sleep(POLL_PAUSE);
@@ -144,10 +151,11 @@ impl Job {
         }
     }
 
-    /// Passes on signals that this process has got, to those that have not got them. Returns who is out of reach.
+    /// Forwards signals that this process has received to the job's attached processes, unless they got them as members
+    /// of the process group. Returns the ids of the processes that may not be signalled.
     pub(crate) fn pass_on(&mut self, signals: &[Signal], caught: &Signals) -> Vec<u64> {
         let (seen, mut attached) = (self.witness.take_seen(caught), self.attached());
-        // A nested `margay lock` asks its witness as soon as it has a signal.
+        // Signal witnesses first, because a nested `margay lock` queries its witness as soon as it receives a signal.
         attached.sort_by_cached_key(|it| !is_witness(it));
         let mut refusing = Vec::new();
         for &signal in signals {
@@ -158,7 +166,8 @@ impl Job {
         refusing
     }
 
-    /// The same for the command alone. What it has started gets only what a terminal sends to all.
+    /// Forwards signals to the command only, unless they were sent to the whole process group. The command's
+    /// descendants get only signals that go to the whole group, such as those from a terminal.
     pub(crate) fn pass_on_to_command(&mut self, signals: &[Signal], caught: &Signals) {
         let (seen, mut command) = (self.witness.take_seen(caught), self.members());
         command.retain(|it| Some(it.id) == self.guard_state.command);
@@ -167,12 +176,13 @@ impl Job {
         }
     }
 
-    /// Asks all its processes to end. Returns who is out of reach.
+    /// Sends SIGTERM to all processes of the job. Returns the ids of those that may not be signalled.
     pub(crate) fn terminate(&self) -> Vec<u64> {
         wake_with(Signal::TERM, &self.members())
     }
 
-    /// Its processes, except daemons: those that it has put into sessions of their own.
+    /// Returns the processes of the job, except for daemons, which are descendants of the command in sessions of their
+    /// own.
     pub(crate) fn attached(&self) -> Vec<Process> {
         let sessions = [Some(self.this.session), self.guard_state.command];
         let mut members = self.members();
@@ -180,15 +190,15 @@ impl Job {
         members
     }
 
-    /// Kills all its processes, and waits until they are gone.
+    /// Kills all processes of the job, and waits until they are gone.
     ///
     /// # Errors
-    /// Why some are left.
+    /// Returns the reason if some processes survive.
     pub(crate) fn kill(&mut self) -> Result<(), String> {
         let deadline = Deadline::after(KILL_TIMEOUT);
         loop {
             let (end, members) = (self.guard_state.end, self.members());
-            // The guard knows for certain, also of processes that `/proc` hides.
+            // A successful exit of the guard proves that no process is left, including any that `/proc` hides.
             if end.is_some_and(|it| it.success() || members.is_empty()) {
                 return Ok(());
             }
@@ -203,7 +213,7 @@ impl Job {
         }
     }
 
-    /// All its processes.
+    /// Returns all live processes of the job.
     pub(crate) fn members(&self) -> Vec<Process> {
         match (self.guard_state.end, &self.guarded) {
             (None, Some(guarded)) => guarded.members(),
@@ -229,7 +239,7 @@ impl Job {
         }
     }
 
-    /// A guard that is stopped guards nothing.
+    /// Sends SIGCONT to the guard if it is stopped, because a stopped guard cannot enforce the deadline.
     fn wake_guard(&self) {
         let guard = Pid::from_child(&self.guard.process);
         let stopped = waitid(
@@ -252,7 +262,8 @@ pub(crate) fn not_started(console: &Console, words: &[OsString], error: &io::Err
     }
 }
 
-/// Sends a signal, and wakes those that are stopped. Returns who is out of reach.
+/// Sends a signal, followed by SIGCONT to wake stopped processes. Returns the ids of the processes that may not be
+/// signalled.
 fn wake_with(signal: Signal, processes: &[Process]) -> Vec<u64> {
     let refusing = process_tree::send(signal, processes);
     process_tree::send(Signal::CONT, processes);

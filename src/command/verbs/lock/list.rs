@@ -1,4 +1,4 @@
-//! `margay lock --list`: who holds which lock.
+//! `margay lock --list`: lists the locks that are held, with their holders.
 
 use crate::terminal::{ByteFormat, Console, table, time};
 use margay_client::sync::Keyspace;
@@ -6,7 +6,7 @@ use margay_client::{ClientError, QueryLevel};
 use margay_resources::lock::{ListLocks, Locks};
 use serde::Serialize;
 
-/// The result, for programs.
+/// The JSON output of `margay lock --list`.
 #[derive(Serialize)]
 struct Report {
     locks: Vec<Row>,
@@ -15,15 +15,15 @@ struct Report {
 #[derive(Serialize)]
 struct Row {
     name: String,
-    /// As `margay session` names it.
+    /// The holder's session, in the form `GROUP/SESSION` that `margay session` uses.
     session: String,
     fence: u64,
-    /// Null for a grant from before version 2 of the machine.
+    /// The time since the lock was granted; null if that happened before version 2 of the state machine `lock`.
     age_ms: Option<u64>,
     waiters: u64,
 }
 
-/// Prints the locks of all groups whose names begin with `prefix`.
+/// Prints the held locks whose names begin with `prefix`, from all groups of the keyspace.
 pub(super) fn print(
     console: &Console,
     keyspace: &Keyspace<Locks>,
@@ -35,7 +35,8 @@ pub(super) fn print(
         loop {
             let mut query = ListLocks::default();
             query.after = after.as_deref();
-            // The opening of this session is an entry, so the ages are those of now.
+            // Opening this session appends a log entry, which brings the group's clock up to date. So the ages are
+            // current.
             let page = session.ask(&query, QueryLevel::Linearizable)?.value()?;
             let Some(last) = page.last() else { break };
             after = Some(last.name.clone());

@@ -1,8 +1,11 @@
-//! Runs a job for as long as its lock is held.
+//! Supervises a job (the user's command and its descendants) so that it runs only while its lock is held.
+//!
+//! The lock is *in doubt* when the cluster has not confirmed it for most of its TTL. The job then gets SIGTERM, so that
+//! it can stop before the lock is lost.
 //!
 //! ```text
-//!   held: the job runs ── it ends ──> its exit status
-//!     └── in doubt: SIGTERM ── lost: SIGKILL
+//!   lock held: the job runs ── the command ends ──> its exit status
+//!     └── lock in doubt: SIGTERM ── lock lost: SIGKILL
 //! ```
 
 use super::job::{Job, POLL_PAUSE, Stage};
@@ -18,43 +21,44 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-/// How long the processes of a command that was told to end may outlive it. Then they are killed.
+/// How long the descendants of a command that was signalled to end may outlive it, before they are killed.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Why a lock counts as lost although nobody has said so.
+/// The reason that is shown when the lock counts as lost because the cluster has not confirmed it in time.
 const UNCONFIRMED: &str = "the cluster has not confirmed it within --ttl";
 
 pub(super) const NOT_STARTED: &str = "was not started";
 
-/// What has become of a command.
+/// How a job has ended.
 #[derive(Debug)]
 pub(super) enum JobOutcome {
-    /// It has ended under the lock.
+    /// The command ended while the lock was held.
     Ran(ExitStatus),
-    /// This signal came before its start.
+    /// This signal arrived before the command was started.
     Interrupted(Signal),
     NotRunnable(io::Error),
-    /// Why its protection was lost, and what has become of it then.
+    /// The job has lost its lock or its guard, which is the helper process that enforces the lock's deadline. `why`
+    /// gives the reason, and `command` describes what happened to the command.
     Lost {
         why: String,
         command: String,
     },
-    /// The same, and it cannot be ended.
+    /// Like `Lost`, but the job could not be killed, and is still running.
     Escaped {
         why: String,
         command: String,
     },
 }
 
-/// A job under its lock.
+/// A job and the lock under which it runs.
 pub(super) struct LockedJob<'a> {
     console: &'a Console,
     lock: &'a LockGuard,
     job: Job,
-    /// The last signal that has asked for the end of the command.
+    /// The most recent signal that asked for the command to end.
     interruption: Option<Signal>,
     is_terminated: bool,
-    /// Counts from the end of the command.
+    /// The end of the `GRACE` period, which begins when the command ends.
     grace: Option<Deadline>,
     has_warned: bool,
 }
@@ -72,7 +76,7 @@ impl<'a> LockedJob<'a> {
         }
     }
 
-    /// Returns the end of the command, and the signal that has asked for it.
+    /// Supervises the job until it ends. Returns its outcome, and the signal that asked for it to end, if any.
     pub(super) fn run(mut self, signals: &Signals) -> (JobOutcome, Option<Signal>) {
         loop {
             self.job.poll_guard();
@@ -84,12 +88,13 @@ impl<'a> LockedJob<'a> {
     }
 
     fn on_signals(&mut self, signals: &Signals) -> Option<JobOutcome> {
-        // Those that come while the command is being started wait for it.
+        // While the command is being started, signals stay pending, so that they can be forwarded to it.
         if self.job.was_allowed() && self.job.stage() == Stage::NotStarted {
             return None;
         }
         let first = signals.take()?;
-        // `timeout` signals its child first, and then the whole group. That counts once.
+        // `timeout(1)` signals its child first, and then the whole process group. Wait briefly, so that the two count
+        // as one signal.
         std::thread::sleep(POLL_PAUSE);
         let mut received = signals.take_all();
         received.retain(|it| *it != first);
@@ -155,8 +160,11 @@ impl<'a> LockedJob<'a> {
         None
     }
 
-    /// Kills what an interrupted command has left, after the grace. Returns whether all is gone. A shell dies of a
-    /// signal at once, while what it has started still cleans up. The lock is held for that, however long it takes.
+    /// Returns whether the descendants of an interrupted command, except for daemons, have all ended. Kills them once
+    /// the grace period is over.
+    ///
+    /// A shell dies of a signal at once, while the processes that it started are still cleaning up. The lock stays held
+    /// until they are gone, however long that takes.
     fn clear_leftovers(&mut self) -> bool {
         let left = self.job.attached();
         if self.is_grace_over() {
@@ -173,6 +181,7 @@ impl<'a> LockedJob<'a> {
         self.grace.is_some_and(|it| it.left().is_none())
     }
 
+    /// Kills the job after the loss of its lock or guard, and describes how far the command got.
     fn lose(&mut self, why: String) -> JobOutcome {
         if !self.job.was_allowed() {
             let command = NOT_STARTED.to_owned();
@@ -199,7 +208,8 @@ impl<'a> LockedJob<'a> {
         JobOutcome::Lost { why, command }
     }
 
-    /// A reader of the messages that is stuck must not hold up the next signal.
+    /// Prints a warning if some processes could not be signalled. The write has a timeout, because a stuck reader of
+    /// the output must not hold up the next signal.
     fn warn(&self, what: &str, refusing: &[u64]) {
         if !refusing.is_empty() {
             let text = format!("{what}: {}", out_of_reach(refusing));
@@ -208,7 +218,7 @@ impl<'a> LockedJob<'a> {
     }
 }
 
-/// Why a lock is lost, in the words of the command line.
+/// Describes why a lock was lost, in terms of the command-line options.
 pub(super) fn reason(loss: LockLoss) -> String {
     match loss == LockLoss::Unconfirmed {
         true => UNCONFIRMED.to_owned(),

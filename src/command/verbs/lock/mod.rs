@@ -1,7 +1,10 @@
-//! `margay lock`: runs a command while it holds a lock.
+//! `margay lock`: acquires a distributed lock, and runs a command while holding it.
+//!
+//! The lock belongs to a client session, so closing the session releases it. `locked_job` supervises the command. Two
+//! helper processes, `guard` and `witness`, run this same subcommand with the hidden option `--helper`.
 //!
 //! ```text
-//!   acquire ──> wait ──> job runs: `locked_job` ──> job ends ──> hold ──> session closes: the lock is free
+//!   request the lock ──> wait for it ──> run the command ──> wait out --hold ──> close the session
 //! ```
 
 mod guard;
@@ -33,13 +36,14 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 use subprocess::Role;
 
-/// How long to wait until the lock is released. After that, it ends with its session's timeout.
+/// How long to wait for the release of the lock. A lock that has not been released by then expires with its session.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same for a lock that is not held. It is short, because it adds to the time of `--wait`.
+/// How long to wait for the session to close when the lock is not held. This is short, because it adds to the time of
+/// `--wait`.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Shells report the end by a signal as this number plus that of the signal.
+/// Shells report a death by a signal as an exit code of this number plus the signal's number.
 const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Run a command while holding a lock, or list the holders
@@ -98,7 +102,7 @@ fn ttl_ms(text: &str) -> Result<u32, String> {
     ms.ok_or_else(|| "it must be between 1s and 10m".to_owned())
 }
 
-/// One run of the verb.
+/// The state of one invocation of `margay lock`.
 struct LockRun<'a> {
     lock: &'a Lock,
     console: &'a Console,
@@ -108,7 +112,8 @@ struct LockRun<'a> {
 }
 
 impl Lock {
-    /// A helper must start whatever the environment says about the cluster.
+    /// Returns whether the subcommand contacts the cluster. A helper process does not, and must start regardless of
+    /// what the environment variables say about the cluster.
     pub(crate) const fn asks_cluster(&self) -> bool {
         self.helper.is_none()
     }
@@ -192,7 +197,7 @@ impl Lock {
         Ok((client, locks))
     }
 
-    /// Ends this process as the command has ended.
+    /// Exits this process with the status of the command. Returns a failure instead if the lock was lost.
     fn exit(&self, console: &Console, end: JobOutcome, interruption: Option<Signal>) -> Outcome {
         let (code, signal) = match end {
             JobOutcome::Ran(status) => (status.code(), status.signal()),
@@ -207,11 +212,12 @@ impl Lock {
         let code = code.unwrap_or(SIGNAL_EXIT_BASE + signal.unwrap_or_default());
         let interrupt = Signal::INT.as_raw();
         let was_interrupted = signal == Some(interrupt) || interruption == Some(Signal::INT);
-        // A shell ends its script or loop only if its child has died of this signal. Process 1 cannot.
+        // A shell aborts its script or loop only if its child has died of SIGINT, so die of that signal too. Process 1
+        // cannot do that.
         if code == SIGNAL_EXIT_BASE + interrupt && was_interrupted && !getpid().is_init() {
             let _ = signal_hook::low_level::emulate_default_handler(interrupt);
         }
-        // The code is the command's, and none of ours.
+        // Exit directly, because the code belongs to the command, and is not one of Margay's `Exit` codes.
         std::process::exit(code)
     }
 
@@ -224,8 +230,9 @@ impl Lock {
 }
 
 impl LockRun<'_> {
-    /// Waits for the lock. Breaks with the signal that has ended the wait, or without one if the lock is taken.
-    /// `deadline` is that for the cluster's first answer.
+    /// Waits for the lock, and returns it in `Continue`. Returns `Break(Some(signal))` if a signal has ended the wait,
+    /// and `Break(None)` if the lock was not granted because another client holds it. `deadline` limits only the wait
+    /// for the cluster's first answer.
     fn acquire(
         &self,
         locks: Keyspace<Locks>,
@@ -238,7 +245,7 @@ impl LockRun<'_> {
             .or(self.lock.wait);
         let wait = wait.map(|wait| wait.saturating_sub(deadline.elapsed()));
         let (name, (sender, receiver)) = (self.lock.name().to_owned(), channel());
-        // A call of the client does not end for a signal.
+        // A signal does not interrupt a blocking call of the client, so the call runs on another thread.
         std::thread::spawn(move || {
             let locks = locks.within(deadline.left().unwrap_or_default());
             let granted = locks.request_lock(&name, wait).and_then(|request| {
@@ -279,7 +286,8 @@ impl LockRun<'_> {
         }
     }
 
-    /// Runs the command, and releases the lock. Returns also the signal that has asked for the command's end.
+    /// Runs the command, and then releases the lock. Returns the job's outcome, and the signal that asked for it to
+    /// end, if any.
     fn hold(&self, lock: LockGuard) -> (JobOutcome, Option<Signal>) {
         let held = Deadline::after(self.lock.hold.unwrap_or_default());
         let variables = [
@@ -294,7 +302,7 @@ impl LockRun<'_> {
             }
         };
         match end {
-            // Whoever ends the command by a signal does not want to wait.
+            // `--hold` is skipped after a signal, because a user who interrupts the command does not want to wait.
             JobOutcome::Ran(_) if interruption.is_none() => {
                 self.linger(&lock, held);
                 self.close(RELEASE_TIMEOUT);
@@ -303,13 +311,14 @@ impl LockRun<'_> {
                 self.close(RELEASE_TIMEOUT)
             }
             JobOutcome::Lost { .. } => self.close(WITHDRAWAL_TIMEOUT),
-            // What is left of the lock keeps the next command away a little longer.
+            // The command is still running, so do not release the lock. Until it expires, it keeps the next command
+            // from starting.
             JobOutcome::Escaped { .. } => std::mem::forget(lock),
         }
         (end, interruption)
     }
 
-    /// Keeps the lock until this time, or until a signal comes.
+    /// Keeps holding the lock until `held`, until a signal arrives, or until the lock is lost.
     fn linger(&self, lock: &LockGuard, held: Deadline) {
         while let Some(left) = held.left().filter(|_| self.signals.take().is_none()) {
             if let Some(loss) = lock.lost(left.min(POLL_PAUSE)) {
@@ -322,7 +331,7 @@ impl LockRun<'_> {
     }
 
     fn close(&self, time: Duration) {
-        // Without an answer, the session ends by its timeout.
+        // If closing fails, the session expires by its timeout.
         let _ = self.client.within(time).close();
     }
 }

@@ -1,7 +1,8 @@
-//! The processes that descend from one process, whatever process group or session they are in.
+//! Finds and signals the descendants of a process, regardless of their process group or session.
 //!
-//! The root must be a subreaper, so that orphans stay below it. Ids are those of `/proc`, which may belong to an outer
-//! PID namespace. Signals go through `/proc`, too, so none reaches a process that has inherited an id.
+//! The root process must be a subreaper, so that orphans remain its descendants. Process ids are those of `/proc`,
+//! which may belong to an outer PID namespace. Signals are sent through a file descriptor of `/proc/PID`, so they never
+//! reach an unrelated process that has reused an id.
 
 use rustix::io::Errno;
 use rustix::process::{Signal, pidfd_send_signal};
@@ -12,11 +13,11 @@ use std::io;
 #[derive(Debug)]
 pub(super) struct ProcessTree {
     root: u64,
-    /// Descendants that do not count. Neither do theirs.
+    /// The descendants that do not count as members. Their own descendants do not count either.
     excluded: Vec<Process>,
 }
 
-/// What `/proc` has said of a process.
+/// The state of a process at the time when `/proc/PID/stat` was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
     pub(super) id: u64,
@@ -33,13 +34,15 @@ impl ProcessTree {
         Self { root, excluded }
     }
 
-    /// The same without its present members. A shell leaves its children to the program that takes its place.
+    /// Excludes the current members from the tree. When a shell replaces itself with this program by `exec`, the
+    /// program inherits the shell's children, which are unrelated to it.
     pub(super) fn without_present(self) -> Self {
         let excluded = self.members();
         Self { excluded, ..self }
     }
 
-    /// Those that have not ended, parents first. One that is started meanwhile may be missing.
+    /// Returns the descendants that have not ended, parents before their children. A process that starts during the
+    /// scan may be missing.
     pub(super) fn members(&self) -> Vec<Process> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u64>().ok());
@@ -64,7 +67,7 @@ impl Process {
         Self::parse(&line).ok_or_else(|| io::Error::other("/proc/self/stat is malformed"))
     }
 
-    /// Fails if it lives, and may not be signalled.
+    /// Sends a signal to the process. Fails if the process still exists and may not be signalled.
     fn send(&self, signal: Signal) -> Result<(), Errno> {
         let folder = File::open(format!("/proc/{}", self.id)).ok();
         let folder = folder.filter(|_| Self::with_id(self.id).is_some_and(|it| it.is(self)));
@@ -82,7 +85,8 @@ impl Process {
         Self::parse(&fs::read(format!("/proc/{id}/stat")).ok()?)
     }
 
-    /// The fields are numbered as in proc_pid_stat(5). The second one is a name of any bytes.
+    /// Parses `/proc/PID/stat`. The fields are numbered as in proc_pid_stat(5). Field 2 is the command name, which may
+    /// contain any bytes, including spaces and parentheses.
     fn parse(line: &[u8]) -> Option<Self> {
         let line = String::from_utf8_lossy(line);
         let (id, rest) = (line.split_once(' ')?.0, line.rsplit_once(") ")?.1);
@@ -94,19 +98,19 @@ impl Process {
             group: number(5)?,
             session: number(6)?,
             start_ticks: number(22)?,
-            // A process whose first thread has ended looks like a zombie.
+            // A process whose main thread has ended looks like a zombie, so also check its number of threads.
             has_ended: rest.starts_with(['Z', 'X']) && number(20)? <= 1,
         })
     }
 }
 
-/// Sends a signal to these processes. Returns the ids of those that are out of reach.
+/// Sends a signal to these processes. Returns the ids of those that may not be signalled.
 pub(super) fn send(signal: Signal, processes: &[Process]) -> Vec<u64> {
     let refusing = processes.iter().filter(|it| it.send(signal).is_err());
     refusing.map(|it| it.id).collect()
 }
 
-/// Names processes that are out of reach.
+/// Formats a message that lists the processes that this user may not signal.
 pub(super) fn out_of_reach(ids: &[u64]) -> String {
     let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
     format!("this user may not signal process {}", ids.join(", "))

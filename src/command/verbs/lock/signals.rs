@@ -1,20 +1,21 @@
-//! The signals that `margay lock` passes on to its command.
+//! Catches the signals that `margay lock` and `margay queue work` forward to the user's command.
 
 use crate::local::interruption;
 use rustix::process::Signal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The signals that ask for an end.
+/// The signals that ask a process to end.
 pub(crate) const ENDING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
 
-/// The signals that are caught, and whether each has come.
+/// The signals that are caught, each with a flag that is set while it is pending.
 pub(crate) struct Signals(Vec<(Signal, Arc<AtomicBool>)>);
 
 impl Signals {
-    /// An ignored signal stays ignored, here and in the command. `nohup` relies on that.
+    /// Installs the signal handlers. A signal that is already ignored stays ignored, in this process and in the
+    /// command. `nohup` relies on that.
     pub(crate) fn catch() -> Self {
-        // If this one were ignored, the kernel would drop the exit code of the command.
+        // SIGCHLD is always caught. If it were ignored, the kernel would discard the exit status of the command.
         signal_hook::flag::register(Signal::CHILD.as_raw(), Arc::default())
             .expect("it can be caught");
         let all = ENDING.into_iter().chain([Signal::USR1, Signal::USR2]);
@@ -38,7 +39,7 @@ impl Signals {
         received.map(|(signal, _)| *signal)
     }
 
-    /// Those that have come and were not taken yet.
+    /// Returns the pending signals, and leaves them pending.
     pub(super) fn waiting(&self) -> impl Iterator<Item = Signal> {
         let received = self
             .0

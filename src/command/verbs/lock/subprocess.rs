@@ -1,6 +1,8 @@
-//! The processes that `margay lock` starts from its own program, and the line over which it talks to each.
+//! Starts the helper processes of `margay lock`, and provides the channel over which it talks to each of them.
 //!
-//! The line is a socket on the helper's standard input. A message is one byte for its kind and a number.
+//! A helper runs the same binary with the hidden option `--helper`. The *guard* enforces the deadline of the user's
+//! command, and the *witness* detects signals to the whole process group. The channel is a Unix socket that the helper
+//! gets as its standard input. A message has one byte for its kind, a 64-bit number, and optionally a file descriptor.
 
 use clap::ValueEnum;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -24,16 +26,16 @@ pub(super) enum Role {
     Witness,
 }
 
-/// A helper that was started. Dropping it kills it.
+/// A running helper process. Dropping this value kills the process.
 pub(super) struct Subprocess {
     pub(super) process: Child,
     pub(super) channel: Channel,
 }
 
-/// One end of a line.
+/// One end of the socket between `margay lock` and a helper.
 pub(super) struct Channel(OwnedFd);
 
-/// What a look at a line has found.
+/// The result of polling a channel.
 pub(super) enum ReceiveResult {
     Message {
         kind: u8,
@@ -57,7 +59,7 @@ impl Subprocess {
             Role::Guard => "guard",
             Role::Witness => "witness",
         };
-        // Under another name it survives whoever kills every `margay`.
+        // Give the helper another process name, so that it survives when all processes named `margay` are killed.
         let process = Command::new("/proc/self/exe")
             .arg0(name)
             .args(["lock", "-", "--helper", name, "--"])
@@ -77,12 +79,13 @@ impl Drop for Subprocess {
 }
 
 impl Channel {
-    /// The helper's end.
+    /// Returns the helper's end of the channel, which is its standard input.
     pub(super) fn inherited() -> io::Result<Self> {
         io::stdin().as_fd().try_clone_to_owned().map(Self)
     }
 
-    /// Never waits. A message to a process that is gone, or has not read for long, is dropped.
+    /// Sends a message without blocking. The message is dropped if the other process is gone, or has not read for so
+    /// long that the socket's buffer is full.
     pub(super) fn send(&self, kind: u8, number: u64, file: Option<BorrowedFd<'_>>) {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
@@ -95,7 +98,7 @@ impl Channel {
         let _ = sendmsg(&self.0, &parts, &mut control, flags);
     }
 
-    /// Waits for at most `timeout`. A signal cuts that short.
+    /// Waits up to `timeout` for a message. A signal ends the wait early.
     pub(super) fn receive(&self, timeout: Duration) -> ReceiveResult {
         let timeout = Timespec::try_from(timeout).ok();
         let _ = poll(&mut [PollFd::new(&self.0, PollFlags::IN)], timeout.as_ref());
@@ -114,7 +117,8 @@ impl Channel {
                 }),
             },
             Err(Errno::AGAIN | Errno::INTR) => ReceiveResult::Nothing,
-            // The other end was closed with unread messages. Those that it has sent are still to come.
+            // The other process closed its end without reading all its messages. The messages that it sent can still be
+            // received.
             Err(Errno::CONNRESET) => self.receive(Duration::ZERO),
             Ok(_) | Err(_) => ReceiveResult::Closed,
         }

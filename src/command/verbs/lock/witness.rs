@@ -1,8 +1,10 @@
-//! A process that tells which signals were sent to the whole process group.
+//! The witness: a helper process that reports which signals were sent to the whole process group of `margay lock`.
 //!
-//! The command shares the group of `margay lock`. So it has got Ctrl-C, or the signal of `kill %1`, by itself, and many
-//! programs take a second one as an order to stop without cleaning up. The kernel does not say whom else a signal was
-//! sent to. The witness is a member of the group that nobody signals alone.
+//! The user's command is in that process group, so it receives Ctrl-C or the signal of `kill %1` directly.
+//! `margay lock` must not forward such a signal, because many programs treat a second signal as an order to stop
+//! without cleaning up. But the kernel does not reveal whether a signal was sent to one process or to its group. The
+//! witness is a member of the group that is not signalled individually, so each signal that it receives went to the
+//! whole group.
 
 use super::process_tree::Process;
 use super::signals::Signals;
@@ -14,14 +16,15 @@ use rustix::process::Signal;
 use std::io;
 use std::time::Duration;
 
-/// How long an answer may take. Without one, the command may get a signal twice.
+/// How long to wait for the witness's answer. Without an answer, the command may receive a signal twice.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The witness, as `margay lock` sees it.
+/// The handle through which `margay lock` queries its witness.
 pub(super) struct Witness {
     subprocess: Subprocess,
     questions: u8,
-    /// What it has told of signals that the caller had not taken yet.
+    /// The signals that the witness reported in its last answer, and that were still pending in this process at that
+    /// time.
     early: SignalSet,
 }
 
@@ -37,7 +40,7 @@ impl SignalSet {
 
 impl Witness {
     pub(super) fn start() -> io::Result<Self> {
-        // It is born with all signals blocked, so they wait until it is asked.
+        // The witness inherits a mask that blocks all signals, so they stay pending until it is queried.
         let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
         let subprocess = Subprocess::start(Role::Witness, &["-".into()], &[]);
         before.thread_set_mask()?;
@@ -48,8 +51,8 @@ impl Witness {
         })
     }
 
-    /// The signals that it has got since it was last asked.
-    /// One that still waits in `caught` is told again next time, when the caller passes it on.
+    /// Returns the signals that the witness has received since the last call. A signal that is still pending in
+    /// `caught` is returned by the next call too, because the caller will only forward it then.
     pub(super) fn take_seen(&mut self, caught: &Signals) -> SignalSet {
         let reported = self.ask();
         let waiting = caught.waiting().fold(0, |all, it| all | 1 << it.as_raw());
@@ -74,13 +77,14 @@ impl Witness {
     }
 }
 
-/// Whether this process is the witness of some `margay lock`.
+/// Returns whether `process` is the witness of any `margay lock`.
 pub(super) fn is_witness(process: &Process) -> bool {
     let words = std::fs::read(format!("/proc/{}/cmdline", process.id));
     words.is_ok_and(|it| it.starts_with(b"witness\0lock\0"))
 }
 
-/// What the witness's process does.
+/// Runs the witness process, which answers each query with the set of signals that it has received since the previous
+/// query.
 pub(super) fn run() -> io::Result<()> {
     let channel = Channel::inherited()?;
     let mut pending = SignalFd::with_flags(&SigSet::all(), SfdFlags::SFD_NONBLOCK)?;

@@ -1,4 +1,9 @@
-//! `margay machine check`: tells before a roll-out whether the types of this binary fit the data.
+//! `margay machine check`: checks before a rollout whether the state machines of this binary can read the existing
+//! data.
+//!
+//! A change to a machine's types could make the new binary misread stored bytes. So the *shape* of the types, which
+//! describes how they are serialised, is compared with the shape that a cluster runs or that was saved to a file. An
+//! incompatible difference is called a *break*.
 
 use crate::cluster::{NodeTypes, endpoint_failure, flaws_failure, incompatible_replicas};
 use crate::terminal::{Console, Globals, Outcome, refused};
@@ -26,18 +31,18 @@ pub(super) struct Check {
     save: Option<PathBuf>,
 }
 
-/// The types of one machine, as a file has them.
+/// The types of one machine, in the format of `--save` and `--against`.
 #[derive(Serialize, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 struct SavedTypes {
     machine: String,
     version: u32,
-    /// In hexadecimal digits.
+    /// The encoded shape of the types, in hexadecimal.
     shape: String,
-    /// The default options, likewise.
+    /// The machine's encoded default options, in hexadecimal.
     options: String,
 }
 
-/// The result, for programs.
+/// The JSON output of `margay machine check`.
 #[derive(Serialize)]
 struct Report {
     machines: Vec<Verdict>,
@@ -46,7 +51,7 @@ struct Report {
 #[derive(Serialize)]
 struct Verdict {
     name: &'static str,
-    /// Whether there were older types.
+    /// Whether older types of this machine were available for the comparison.
     is_compared: bool,
     additions: BTreeSet<String>,
 }
@@ -124,7 +129,8 @@ impl SavedTypes {
     }
 }
 
-/// Empty if the digits are damaged. No comparison accepts an empty shape.
+/// Decodes hexadecimal digits. Returns no bytes if the digits are invalid. That is safe, because no comparison accepts
+/// an empty shape.
 fn bytes_of(digits: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
     (0..digits.len())
@@ -177,8 +183,10 @@ fn read(path: &Path) -> Result<BTreeSet<SavedTypes>, Failure> {
         .map_err(|it| refusal(format!("`machine check --save` has not written it: {it}")))
 }
 
-/// The types that the nodes have for the machines of their keyspaces. They are no measure if a node has the types of
-/// this binary already, and cannot run a group with them: that is a break.
+/// Returns the types that the cluster's nodes have for the machines of its keyspaces.
+///
+/// A node may already have the types of this binary, and be unable to run a group with them. Comparing with that node
+/// would find no difference, so this case is added to `breaks` directly.
 fn ask(
     globals: &Globals,
     registry: &Registry,

@@ -1,4 +1,5 @@
-//! `margay machine`: the machines of this binary, what they can do, and whether they fit a cluster.
+//! `margay machine`: lists the state machines of this binary, shows their operations, and checks whether their types
+//! are compatible with a cluster's data.
 
 mod check;
 
@@ -29,7 +30,7 @@ enum Verb {
     Check(check::Check),
 }
 
-/// The machines, for programs.
+/// The JSON output of `margay machine list`.
 #[derive(Serialize)]
 struct List {
     machines: Vec<Row>,
@@ -39,7 +40,7 @@ struct List {
 struct Row {
     name: &'static str,
     version: u32,
-    /// Whether `call`, `query`, `listen` and the gateway know it.
+    /// Whether the machine has a description of its types, which `call`, `query`, `listen` and the JSON gateway need.
     described: bool,
     ready: bool,
 }
@@ -160,7 +161,8 @@ fn text(name: &str, description: &Description) -> String {
             .cloned(),
     );
     for (name, schema) in description.definitions() {
-        // A type that only stands in the lines above needs no line of its own.
+        // Skip a type that is mentioned only directly as an input, as the event or as the options, because the lines
+        // above already show it.
         if mentions(&all, name) > mentions(&shown, name) {
             add("type", format!("{name} = {}", outline(schema)), schema);
         }

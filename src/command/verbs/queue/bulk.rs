@@ -1,4 +1,5 @@
-//! `margay queue retry`, `purge` and `delete`: what is done to many items at once.
+//! `margay queue retry`, `purge` and `delete`: the subcommands that act on many items of a queue at once. An item is
+//! *dead* when it has used up its tries.
 
 use super::context::{Connection, Context, queue_name};
 use crate::terminal::{Outcome, counted};
@@ -44,7 +45,7 @@ pub(super) struct Delete {
     yes: bool,
 }
 
-/// The result, for programs.
+/// The JSON output of `queue retry`, `purge` and `delete`.
 #[derive(Serialize)]
 struct Report<'a> {
     keyspace: &'a str,
@@ -95,7 +96,8 @@ impl Delete {
     }
 }
 
-/// Fails with what would be lost, unless there is no such queue.
+/// Handles a removal without `--yes`, by failing with the number of items that would be lost. Returns `Ok(None)` if the
+/// queue does not exist.
 fn warn(
     connection: &Connection<'_>,
     queue: &Queue,

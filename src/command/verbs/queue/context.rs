@@ -1,4 +1,5 @@
-//! The keyspace of the queues, and its errors in the words of the command line.
+//! Connects the `margay queue` subcommands to their keyspace, and converts the errors of queues into messages for the
+//! command line.
 
 use crate::cluster::keyspaces;
 use crate::terminal::{Console, Globals, refused};
@@ -8,10 +9,10 @@ use margay_engine::codes::{Code, Exit, Failure};
 use margay_resources::queue::{NAME_BYTES_MAX, Queues, Refused};
 use std::time::Duration;
 
-/// How long to wait until the sessions are closed. After that, they end by their timeout.
+/// How long to wait for the sessions to close. A session that is still open then expires by its own timeout.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Where a verb works, and where it prints.
+/// The console, the global options and the keyspace name, which all `queue` subcommands need.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub(super) console: &'a Console,
@@ -26,7 +27,7 @@ pub(super) struct Connection<'a> {
     pub(super) queues: Keyspace<Queues>,
 }
 
-/// Reads the name of a queue.
+/// Validates the length of a queue name on the command line.
 pub(super) fn queue_name(text: &str) -> Result<String, String> {
     match text.len() {
         1..=NAME_BYTES_MAX => Ok(text.to_owned()),

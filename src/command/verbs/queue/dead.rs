@@ -1,4 +1,5 @@
-//! `margay queue dead`: shows dead items, and leaves them as they are.
+//! `margay queue dead`: shows the dead items of a queue, which are those that have used up their tries. It does not
+//! change them.
 
 use super::context::{Context, queue_name};
 use crate::terminal::{ByteFormat, Outcome, table};
@@ -24,7 +25,7 @@ pub(super) struct ShowDead {
     byte_format: ByteFormat,
 }
 
-/// The result, for programs.
+/// The JSON output of `margay queue dead`.
 #[derive(Serialize)]
 struct Report<'a> {
     keyspace: &'a str,

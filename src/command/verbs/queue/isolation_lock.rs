@@ -1,12 +1,15 @@
-//! Lets the workers of `--parallel` run a suspect item alone. They die together, so each death would otherwise cost
-//! the items beside the bad one a try.
+//! Lets the workers of `margay queue work --parallel` process a *suspect* item alone.
+//!
+//! An item is suspect if it may have crashed its previous worker. The workers of one command line die together. Without
+//! isolation, each crash would therefore also use up a try of the innocent items that ran at the same time.
 
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// A lock on a file that all workers of one command line have open. The kernel takes it from one that dies.
+/// A `flock` on a file that all workers of one command line have open. A worker holds it exclusively to run alone, and
+/// shared to run beside others. The kernel releases the lock of a worker that dies.
 pub(super) struct IsolationLock {
     file: File,
     is_alone: bool,
@@ -20,13 +23,15 @@ impl IsolationLock {
         })
     }
 
-    /// Enters alone if nobody is there, and else beside the others. Returns false while another worker is alone.
+    /// Takes the lock exclusively if no other worker holds it, and shared otherwise. Returns `false` while another
+    /// worker holds it exclusively.
     pub(super) fn try_enter(&mut self) -> bool {
         self.is_alone = flock(&self.file, FlockOperation::NonBlockingLockExclusive).is_ok();
         self.is_alone || flock(&self.file, FlockOperation::NonBlockingLockShared).is_ok()
     }
 
-    /// Returns whether an item may run now. Any but a suspect lets the others in.
+    /// Returns whether an item may run now. A suspect item requires the exclusive lock. For any other item, the lock is
+    /// downgraded to shared, which lets the other workers in.
     pub(super) fn admit(&mut self, is_suspect: bool) -> bool {
         match is_suspect {
             true => self.is_alone,
@@ -36,7 +41,7 @@ impl IsolationLock {
 
     pub(super) fn leave(&mut self) {
         self.is_alone = false;
-        // It fails only for a file that is not open.
+        // Unlocking fails only for a file that is not open.
         let _ = flock(&self.file, FlockOperation::Unlock);
     }
 }

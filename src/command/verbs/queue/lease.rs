@@ -1,7 +1,8 @@
-//! Keeps the lease of a worker alive, and knows how long it is sure to last.
+//! Extends a worker's lease on a queue item, and computes how long the lease is guaranteed to last.
 //!
-//! A worker that is cut off is not told that its item has returned. So it judges by its own clock, from the time at
-//! which it sent the last request that the group has confirmed.
+//! When a lease expires, its item returns to the queue, and another worker can take it. A worker that is cut off from
+//! the cluster is not notified of that. So the worker relies on its own clock, and counts from the time at which it
+//! sent the last request that the queue's Raft group has confirmed.
 
 use margay_client::clock::{now_ns, reliable_until_ns};
 use margay_client::operator::{Deadline, PAUSE};
@@ -10,20 +11,21 @@ use margay_client::{ClientError, Conclusion, Refusal};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// The command is killed this long before its item can return, because a kill takes time.
+/// How long before the earliest end of the lease the worker's command is killed. The margin exists because killing
+/// takes time.
 const KILL_MARGIN_NS: u64 = 100_000_000;
 
-/// The lease of the last take of a taker.
+/// The lease on the item that `taker` has taken most recently.
 pub(super) struct Lease<'a> {
     queue: Queue,
     taker: &'a Taker,
     fence: u64,
     time: Duration,
-    /// When the take or the last extension that has succeeded was sent.
+    /// The time at which the last successful extension was sent, or else the request that took the item.
     confirmed_ns: u64,
-    /// When the extension that is on its way was sent, and where its answer comes.
+    /// The extension that is in flight: the time at which it was sent, and the channel for its answer.
     extension: Option<(u64, Receiver<Result<bool, ClientError>>)>,
-    /// Follows an extension that has failed.
+    /// The end of the pause after a failed extension, before which no new extension is sent.
     pause: Deadline,
 }
 
@@ -40,7 +42,7 @@ impl<'a> Lease<'a> {
         }
     }
 
-    /// Nobody else can get the item before this time.
+    /// Returns the time until which the command may run, because no other worker can get the item before then.
     pub(super) fn sure_until_ns(&self) -> u64 {
         let end_ns = reliable_until_ns(self.confirmed_ns, self.time);
         end_ns
@@ -48,7 +50,9 @@ impl<'a> Lease<'a> {
             .saturating_sub(KILL_MARGIN_NS)
     }
 
-    /// Extends it when that is due, without waiting. Returns `false` if the group has said that it has ended.
+    /// Sends an extension in the background once a third of the lease has passed, and handles its answer. Never blocks.
+    /// Returns `false` if the group has reported the end of the lease, or has refused the extension with an error that
+    /// is not transient.
     pub(super) fn extend_if_due(&mut self) -> bool {
         if let Some((sent_ns, answer)) = &self.extension {
             match answer.try_recv() {
@@ -74,7 +78,7 @@ impl<'a> Lease<'a> {
     }
 }
 
-/// Whether another attempt may succeed.
+/// Returns whether a retry may succeed after this error.
 pub(super) fn is_transient(error: &ClientError) -> bool {
     error.conclusion() != Conclusion::Refused
         || *error == ClientError::Refused(Refusal::SessionExpired)

@@ -1,4 +1,4 @@
-//! The lines of a file or a pipe, in batches that fit into one push each.
+//! Reads the lines of a file or a pipe for `margay queue push --lines`, in batches that each fit into one push command.
 
 use crate::terminal::{ByteFormat, refused};
 use margay_engine::codes::{Code, Failure};
@@ -10,10 +10,10 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// An escape takes four bytes for one.
+/// The limit for the length of an input line. An escape sequence needs four bytes to express one byte of an item.
 const LINE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
 
-/// A batch has at most this much beside its first line.
+/// The size of the read buffer. It limits the bytes that a batch has in addition to its first line.
 const BUFFER_BYTES: usize = 64 << 10;
 
 pub(super) struct Lines {
@@ -23,7 +23,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Without a file, or with `-`, it reads standard input.
+    /// Opens the file, or standard input if `file` is `None` or `-`.
     pub(super) fn open(file: Option<&Path>, byte_format: ByteFormat) -> Result<Self, Failure> {
         let (input, name): (Box<dyn Read>, _) = match file.filter(|it| it.as_os_str() != "-") {
             Some(path) => (
@@ -39,7 +39,8 @@ impl Lines {
         })
     }
 
-    /// The next line, and those that have come with it, so that a slow pipe keeps none waiting. Empty at the end.
+    /// Returns the next line, and the following lines that are already in the buffer. It does not wait for more, so
+    /// that a slow pipe does not delay lines that have arrived. Returns an empty batch at the end of the input.
     pub(super) fn next_batch(&mut self) -> Result<Vec<Vec<u8>>, Failure> {
         let mut batch = Vec::from_iter(self.next()?);
         while batch.len() < BATCH_ITEMS_MAX && self.input.buffer().contains(&b'\n') {

@@ -1,4 +1,4 @@
-//! `margay queue list`: how many items the queues have.
+//! `margay queue list`: prints the number of items in each queue.
 
 use super::context::{Context, queue_name};
 use crate::terminal::{ByteFormat, Outcome, rough_size, table};
@@ -18,7 +18,7 @@ pub(super) struct List {
     queue: Option<String>,
 }
 
-/// The result, for programs.
+/// The JSON output of `margay queue list`.
 #[derive(Serialize)]
 struct Report<'a> {
     keyspace: &'a str,

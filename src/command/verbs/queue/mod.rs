@@ -1,4 +1,5 @@
-//! `margay queue`: work queues from a shell, in keyspaces with the machine `queue`.
+//! `margay queue`: pushes and processes the items of work queues from a shell. The queues live in a keyspace that runs
+//! the built-in state machine `queue`.
 
 mod bulk;
 mod context;

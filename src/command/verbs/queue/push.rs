@@ -44,7 +44,7 @@ pub(super) struct Push {
     byte_format: ByteFormat,
 }
 
-/// The result, for programs.
+/// The JSON output of `margay queue push`.
 #[derive(Serialize)]
 struct Report<'a> {
     keyspace: &'a str,
@@ -104,7 +104,8 @@ impl Push {
     }
 }
 
-/// A failure knows only of its own batch, and may say that nothing has changed.
+/// Adds to a failure how many lines the earlier batches have pushed. The original failure covers only its own batch,
+/// and may claim that nothing has changed.
 fn with_pushed_lines(pushed: &[u64], failure: Failure) -> Failure {
     if pushed.is_empty() {
         return failure;

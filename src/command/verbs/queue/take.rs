@@ -1,4 +1,5 @@
-//! `margay queue take`: prints items, and then acknowledges them.
+//! `margay queue take`: takes items from a queue, prints them, and then acknowledges them, which removes them from the
+//! queue.
 
 use super::context::{Context, queue_name};
 use crate::terminal::{ByteFormat, Envelope, Outcome, Output, argument_value};
@@ -40,7 +41,7 @@ pub(super) struct Take {
     byte_format: ByteFormat,
 }
 
-/// One item, for programs. Each is a line.
+/// One line of the JSON output, which describes one item.
 #[derive(Serialize)]
 struct Report<'a> {
     keyspace: &'a str,
@@ -76,7 +77,7 @@ impl Take {
             let (done, rest) = receipts.split_at(printed);
             let acknowledged = queue.acknowledge(done.iter().copied());
             if !rest.is_empty() {
-                // If this fails, they return with the end of the session.
+                // If this fails, the unprinted items return to the queue when the session ends.
                 let _ = queue.put_back(rest.iter().copied());
             }
             all.and(acknowledged.map_err(failed))?;

@@ -1,10 +1,16 @@
 //! `margay queue work`: runs a command for each item of a queue.
 //!
+//! The worker holds a lease on the item while the *job* (the command and its descendants) runs. If the lease ends, the
+//! item returns to the queue for another try, so the job must be killed before then.
+//!
 //! ```text
-//!   take ──> the job runs, and its lease is extended ──┬── exit 0 ──────────> acknowledge
-//!    ^                                                 ├── another end ─────> give back
-//!    └─────────────────────────────────────────────────┴── the lease may be lost: the job is killed
+//!   take ──> the job runs, and its lease is extended ──┬── exit code 0 ────────────> acknowledge the item
+//!    ^                                                 ├── any other exit ─────────> give the item back
+//!    └─────────────────────────────────────────────────┴── the lease may be lost ──> kill the job
 //! ```
+//!
+//! An item is *suspect* if it may have crashed its previous worker. With `--parallel`, such an item runs alone, so that
+//! another crash does not use up the tries of other items.
 
 use super::super::lock::job::{Job, POLL_PAUSE, Stage, not_started};
 use super::super::lock::signals::{ENDING, Signals};
@@ -29,19 +35,19 @@ use std::process::ExitStatus;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// How long the processes of a command that was told to end may outlive it. Then they are killed.
+/// How long the descendants of a command that was signalled to end may outlive it, before they are killed.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// How long a worker that is told to stop waits for a take, in order to put its item back.
+/// How long a stopping worker waits for the answer to a take that is in flight, so that it can put the item back.
 const TAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a worker waits before it tries again to run an item alone.
 const POSTPONE_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long an item that should run alone may hold up the queue. Then it runs beside the others.
+/// How long a suspect item may block the queue while it waits to run alone. After that, it runs beside other items.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The first try at which a suspect runs alone. One death says little about an item.
+/// The first try at which a suspect item runs alone. A single crash is weak evidence against an item.
 const ISOLATED_TRY: u32 = 3;
 
 /// Run a command for each item, which it gets on standard input
@@ -124,7 +130,7 @@ fn lease(text: &str) -> Result<Duration, String> {
     time.ok_or_else(|| "it must be at least 1s".to_owned())
 }
 
-/// One run of the verb.
+/// The state of one worker, which processes one item at a time.
 struct Worker<'a> {
     work: &'a Work,
     console: &'a Console,
@@ -132,21 +138,22 @@ struct Worker<'a> {
     queue: Queue,
     signals: Signals,
     isolation: Option<IsolationLock>,
-    /// Until when suspects are postponed. They take turns at the head of the queue, so they share one wait.
+    /// The time until which suspect items are postponed. Several suspects alternate at the head of the queue, so they
+    /// share one deadline.
     postponed: Option<Deadline>,
-    /// A signal has asked for the end.
+    /// Whether a signal has asked the worker to stop.
     is_ending: bool,
 }
 
-/// What has become of a command.
+/// How the job of one item has ended.
 enum JobOutcome {
     Ran(ExitStatus),
     NotRunnable(io::Error),
-    /// It was killed for this reason.
+    /// The job had to be killed. Holds the message for the user.
     Killed(String),
-    /// A signal or the end of the lease came before its start.
+    /// The command was not started, for example because a signal arrived or the lease ended first.
     NotStarted,
-    /// It must run alone, and other workers are busy.
+    /// The item must run alone, but other workers are busy.
     Postponed,
 }
 
@@ -184,7 +191,8 @@ impl Work {
 }
 
 impl Worker<'_> {
-    /// Returns why the command cannot be started, if that has ended the work.
+    /// Processes items until the worker must stop. If it stops because the command cannot be started, returns the error
+    /// from that attempt.
     fn run(&mut self) -> Result<Option<io::Error>, Failure> {
         let mut taker = self.queue.taker();
         for _ in 0..self.work.share.or(self.work.count).unwrap_or(u64::MAX) {
@@ -203,7 +211,7 @@ impl Worker<'_> {
                 Some(Err(error)) => JobOutcome::NotRunnable(error),
                 None => JobOutcome::NotStarted,
             };
-            // This process adopts what commands leave behind.
+            // Reap the orphans of finished commands, which this process has adopted as a subreaper.
             while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
             self.settle(&taken, &end)?;
             if let JobOutcome::NotRunnable(error) = end {
@@ -213,14 +221,15 @@ impl Worker<'_> {
         Ok(None)
     }
 
-    /// Takes the signals that have come. Returns whether the work is to end.
+    /// Consumes the pending signals. Returns whether the worker must stop.
     fn note_signals(&mut self) -> bool {
         let received = self.signals.take_all();
         self.is_ending |= received.iter().any(|it| ENDING.contains(it));
         self.is_ending
     }
 
-    /// Waits for an item, through outages. `None` when the work is to end.
+    /// Waits for an item and takes it, retrying through outages. Returns `None` if the worker must stop, because of a
+    /// signal or because `--wait` has passed.
     fn next(&mut self, mut taker: Taker) -> Result<Option<(Taker, Taken)>, Failure> {
         let until = Deadline::after(self.work.wait.unwrap_or(Duration::MAX));
         let (mut has_warned, mut is_idle) = (false, false);
@@ -233,7 +242,9 @@ impl Worker<'_> {
                 }
             }
             let (lease, (sender, answer)) = (self.work.lease, channel());
-            // A call of the client does not end for a signal. Only a wait for an item can be left behind.
+            // A signal does not interrupt a blocking call of the client, so the call runs on another thread. After a
+            // signal, only `ready` is abandoned at once. A take may lease an item, so it gets up to `TAKE_TIMEOUT` to
+            // finish.
             std::thread::spawn(move || {
                 let taken = match is_idle {
                     true => taker.ready(until.left().unwrap_or_default()).map(|_| None),
@@ -259,7 +270,8 @@ impl Worker<'_> {
             };
             match taken {
                 Ok(Some(taken)) if self.try_admit(&taken) => return Ok(Some((taker, taken))),
-                // It is the next item of the others, too, so they begin no new ones.
+                // The item may not run yet, so put it back. It is then also the next item for the other workers, which
+                // keeps them from starting new items.
                 Ok(Some(taken)) => {
                     self.settle(&taken, &JobOutcome::Postponed)?;
                     self.isolation.iter_mut().for_each(IsolationLock::leave);
@@ -267,14 +279,15 @@ impl Worker<'_> {
                 }
                 Ok(None) if !is_idle && until.left().is_none() => return Ok(None),
                 Ok(None) => is_idle = !is_idle,
-                // A large item has returned before it was fetched.
+                // The lease of a large item ended before its contents were fetched.
                 Err(QueueError::LeaseEnded(_)) => {}
                 Err(QueueError::Call(error)) if is_transient(&error) && until.pause(PAUSE) => {
                     if !std::mem::replace(&mut has_warned, true) {
                         let text = format!("waiting for the cluster: {error}");
                         self.console.note_with_timeout(text);
                     }
-                    // A take that was not answered may have leased an item. It returns with the end of its session.
+                    // An unanswered take may have leased an item. Replacing the taker ends its session, which returns
+                    // that item to the queue.
                     taker = self.queue.taker();
                 }
                 Err(error) => return Err(self.connection.failure(error)),
@@ -283,7 +296,8 @@ impl Worker<'_> {
         Ok(None)
     }
 
-    /// Whether the other workers of `--parallel` leave room for this item.
+    /// Returns whether the item may run now, given the other workers of `--parallel`. A suspect item is refused until
+    /// it can run alone, for at most `ISOLATION_TIMEOUT`.
     fn try_admit(&mut self, taken: &Taken) -> bool {
         let (Some(isolation), item) = (&mut self.isolation, &taken.items[0]) else {
             return true;
@@ -312,7 +326,8 @@ impl Worker<'_> {
         isolation.admit(false)
     }
 
-    /// The key of the item; `Some(None)` while the machine has none. `None` if the item must go back.
+    /// Fetches the item's unique key for `MARGAY_ITEM_KEY`. Returns `Some(None)` if the queue's state machine does not
+    /// provide keys yet. Returns `None` if the request has failed otherwise, and the item must be put back.
     fn key_of(&self, taken: &Taken) -> Option<Option<ItemKey>> {
         match self.queue.keys(taken) {
             Ok(keys) => Some(keys.first().copied()),
@@ -322,7 +337,8 @@ impl Worker<'_> {
     }
 
     fn prepare(&self, fence: u64, item: &Item, key: Option<ItemKey>) -> io::Result<Job> {
-        // Unlike a pipe, a file takes the whole item whether or not the command reads it.
+        // Unlike a pipe, an in-memory file accepts the whole item without blocking, whether or not the command reads
+        // it.
         let input = File::from(memfd_create("item", MemfdFlags::CLOEXEC)?);
         input.write_all_at(&item.bytes, 0)?;
         let variables = [
@@ -340,7 +356,8 @@ impl Worker<'_> {
         Ok(Job::prepare(&self.work.command, &variables)?.with_input(input.into()))
     }
 
-    /// Runs a job to its end. Its guard kills it when the lease is no longer sure, even if this process is stopped.
+    /// Supervises a job until it ends. The job's guard, a helper process, kills the job when the lease may have ended,
+    /// even if this process is stopped.
     fn watch(&mut self, mut job: Job, mut lease: Lease<'_>) -> JobOutcome {
         let mut grace = None;
         let until = Deadline::after(self.work.job_timeout.unwrap_or(Duration::MAX));
@@ -351,7 +368,8 @@ impl Worker<'_> {
                 return JobOutcome::NotStarted;
             }
             job.allow(lease.sure_until_ns());
-            // A command may exit with 0 although a part of it was killed.
+            // After the deadline, the exit status cannot be trusted: a command may exit with 0 although some of its
+            // processes were killed.
             let has_ended_in_time = matches!(
                 job.stage(),
                 Stage::Ended {
@@ -367,7 +385,8 @@ impl Worker<'_> {
                     return JobOutcome::NotRunnable(io::Error::from_raw_os_error(number));
                 }
                 (Stage::Ended { status, .. }, _) => {
-                    // Ctrl-C reaches the command at the same time. A shell dies at once, and its children later.
+                    // Ctrl-C reaches the command and this process at the same time. A shell dies at once, but its
+                    // children take longer, so wait for them if the worker is stopping.
                     if !self.note_signals() || job.attached().is_empty() {
                         return JobOutcome::Ran(status);
                     }
@@ -409,7 +428,8 @@ impl Worker<'_> {
         }
     }
 
-    /// Tells the queue what has become of an item.
+    /// Reports the job's outcome to the queue. The item is acknowledged after a success. Otherwise, it is given back,
+    /// which counts as a try, or put back, which does not.
     fn settle(&mut self, taken: &Taken, end: &JobOutcome) -> Result<(), Failure> {
         let (queue, item, first) = (self.queue.clone(), &taken.items[0], self.work.retry_delay);
         let doubled = first.saturating_mul(2_u32.saturating_pow(item.tries.saturating_sub(1)));

@@ -1,4 +1,7 @@
-//! `margay queue work --parallel`: each worker is a process, because it adopts what its commands leave behind.
+//! `margay queue work --parallel`: starts and supervises the workers.
+//!
+//! Each worker is a separate process and not a thread, because a worker adopts the orphans of its commands as a
+//! subreaper.
 
 use super::super::lock::job::POLL_PAUSE;
 use super::super::lock::signals::Signals;
@@ -11,7 +14,8 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::process::Child;
 
-/// Runs this command line in so many workers, which share `runs`. Returns the exit code of the first that fails.
+/// Runs the current command line in up to `workers` child processes. They share `runs`, the total number of times that
+/// the user's command may run. Returns the exit code of the first worker that fails, or 0.
 pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
     let signals = Signals::catch();
     let shares = (0..workers).map(|number| runs / workers + u64::from(number < runs % workers));
@@ -61,7 +65,7 @@ fn start(runs: u64, lock_file: &str) -> io::Result<Child> {
             .position(|it| it == "--")
             .unwrap_or(words.len()),
     );
-    // The worker has this process as its parent.
+    // Drop the inherited `--parent`, because the worker's parent is this process.
     if let Some(at) = words.iter().position(|it| it == "--parent") {
         words.drain(at..at + 2);
     }

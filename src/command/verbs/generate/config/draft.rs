@@ -1,4 +1,7 @@
-//! A file of settings in the making.
+//! Collects the settings for the file that `margay generate config` prints, with notes for the operator.
+//!
+//! Some of them come from the configuration of an etcd that is being migrated. Its clients will use a *door*, which is
+//! Margay's etcd proxy.
 
 use margay_engine::codes::{Code, Failure};
 use std::collections::BTreeSet;
@@ -10,28 +13,28 @@ use std::collections::BTreeSet;
     expect(dead_code, reason = "only a move from etcd has all weights")
 )]
 pub(super) enum Severity {
-    /// Clients get in that etcd kept out.
+    /// Clients that etcd refused will be admitted.
     Access,
     /// Clients or nodes fail.
     Outage,
-    /// The operator has something to do or to decide.
+    /// The operator must do or decide something.
     Task,
-    /// Nothing goes wrong.
+    /// The note is only informative.
     Remark,
 }
 
-/// What goes into the file besides the settings of the package.
+/// The contents of the generated file, apart from the packaged `margay.toml` that it extends.
 #[derive(Default)]
 pub(super) struct Draft {
     pub(super) name: Option<String>,
     pub(super) nodes: Vec<String>,
-    /// The members of the etcd that is to move in, if its data was read.
+    /// The number of voting members of the etcd cluster that is being migrated; 0 if its data was not read.
     pub(super) etcd_voters: usize,
-    /// Each with its value.
+    /// The keys of the additional settings, each with its value.
     pub(super) settings: Vec<(&'static str, toml::Value)>,
-    /// What the operator should know. The file has them as comments.
+    /// The notes for the operator, which become comments in the file.
     notes: Vec<(Severity, String)>,
-    /// What must be mended before a move.
+    /// The problems that must be fixed before a migration from etcd.
     pub(super) blockers: Vec<String>,
 }
 
@@ -40,7 +43,7 @@ impl Draft {
         self.notes.push((severity, text.into()));
     }
 
-    /// Returns the notes, with the weightiest first.
+    /// Returns the notes, the most severe first.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = self.notes.clone();
         notes.sort_by_key(|(severity, _)| *severity);
@@ -54,10 +57,11 @@ impl Draft {
         ports.first().copied().filter(|_| ports.len() == 1)
     }
 
-    /// Checks that the port of the listed nodes is not that of their door or gateway.
+    /// Checks that the port of the listed nodes differs from the ports of their door and gateway.
     ///
     /// # Errors
-    /// The two would listen on one port, as when `--nodes` is given the client addresses of an etcd.
+    /// Fails if two of them would listen on the same port, for example because `--nodes` lists the client addresses of
+    /// an etcd.
     pub(super) fn require_own_port(&self) -> Result<(), Failure> {
         let Some(suffix) = self.common_port().map(|it| format!(":{it}")) else {
             return Ok(());
@@ -82,8 +86,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Notes what is risky about the list of nodes. `initial-cluster` of an etcd that has grown lacks
-    /// the later members, and differs between hosts.
+    /// Adds notes or a blocker if the list of nodes is risky. The list may come from etcd's `initial-cluster`. In an
+    /// etcd cluster that has grown, that setting lacks the later members, and differs between hosts.
     pub(super) fn review_nodes(&mut self) {
         let (count, voters) = (self.nodes.len(), self.etcd_voters);
         if count < voters {

@@ -1,8 +1,8 @@
 //! Reads the settings of etcd from a file of `ETCD_*` variables, or from the YAML of its `--config-file`.
 //!
 //! etcd has a default for every setting, so a setting that this reader missed would look like a default. An etcd with
-//! TLS on a public address would then become a door without TLS on 127.0.0.1. So the reader refuses each file that it
-//! does not understand completely, and each file that refers to settings in another place.
+//! TLS on a public address would then become a door (Margay's etcd proxy) without TLS on 127.0.0.1. So the reader
+//! refuses each file that it does not understand completely, and each file that refers to settings elsewhere.
 
 use super::draft::Severity;
 use super::etcd_variables::{self, PREFIX, Settings};
@@ -10,14 +10,15 @@ use margay_node::config::pasting_mistake;
 use std::collections::{BTreeMap, BTreeSet};
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// Each value, by the name of its flag without the dashes. Empty values are left out, as etcd does.
+/// The settings of etcd, keyed by the name of the flag without its leading dashes. Empty values are omitted, because
+/// etcd ignores them.
 pub(super) type Flags = BTreeMap<String, String>;
 
-/// What to give to `--from-etcd` instead of a file that is refused.
+/// The advice that is printed when the file of `--from-etcd` is refused.
 pub(super) const REMEDY: &str = "give the YAML of etcd's --config-file, or a file with all settings of the member as \
     lines like ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379; write a flag such as --cert-file=X as ETCD_CERT_FILE=X";
 
-/// The names of etcd's settings begin with these words. A file needs one such setting to count as etcd's.
+/// The prefixes of the names of etcd's settings, separated by spaces. They serve to recognise a file as etcd's.
 const KEY_BEGINNINGS: &str = "advertise-client- auth-token auto-compaction- auto-tls backend-b bcrypt-cost cert-file \
     cipher-suites client-c config-file cors data-dir discovery election-timeout enable-grpc- enable-pprof enable-v2 \
     experimental- feature-gates force-new-cluster grpc-keepalive- heartbeat-interval host-whitelist initial- key-file \
@@ -47,8 +48,8 @@ const TLS_KEYS: [&str; 10] = [
     "trusted-ca-file",
 ];
 
-/// Returns the note for a variable that etcd does not read. The note weighs most if the name resembles a setting of
-/// etcd, because a start script may pass such a variable on.
+/// Returns the note for a variable that etcd does not read. The note has the highest severity if the name resembles a
+/// setting of etcd, because a start script may pass such a variable on to etcd.
 pub(super) fn ignored_variable_note(name: &str) -> (Severity, String) {
     let key = name.to_lowercase().replace('_', "-");
     let key = key.strip_prefix("etcd-").unwrap_or(&key);
@@ -67,8 +68,10 @@ fn has_key_beginning(key: &str) -> bool {
     KEY_BEGINNINGS.split(' ').any(|it| key.starts_with(it))
 }
 
+/// Parses a file of variables or of YAML into the settings of etcd.
+///
 /// # Errors
-/// What is wrong with the file.
+/// Returns a description of what is wrong with the file.
 pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
     if bytes.contains(&0) {
         return Err(
@@ -76,7 +79,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
                 .to_owned(),
         );
     }
-    // A comment in another encoding does no harm.
+    // Decode lossily, because a comment in another encoding does no harm.
     let text = String::from_utf8_lossy(bytes)
         .replace("\r\n", "\n")
         .replace('\r', "\n");
@@ -91,7 +94,8 @@ pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
     };
     let flags = &mut settings.flags;
     flags.retain(|_, value| !value.is_empty());
-    // The YAML of many other programs has a `name`, too.
+    // The YAML of many other programs also has a key `name`. In YAML, that key therefore identifies etcd only if there
+    // is no other key.
     let is_of_etcd = |key: &String| {
         (key == "name" && (has_variables || flags.len() == 1)) || has_key_beginning(key)
     };
@@ -106,7 +110,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
 }
 
 fn yaml(text: &str) -> Result<Flags, String> {
-    // To YAML, a no-break space is a letter. A key that is indented with it would silently leave its section.
+    // YAML treats a no-break space as a letter. A key that is indented with one would silently leave its section.
     for (number, line) in (1..).zip(text.lines()) {
         if let Some(mistake) = pasting_mistake(line) {
             return Err(format!("line {number}: {mistake}"));
@@ -135,7 +139,8 @@ fn yaml(text: &str) -> Result<Flags, String> {
         };
         for (inner, value) in self::entries(&format!("`{key}`"), value)? {
             let (name, value) = (inner.to_ascii_lowercase(), scalar(inner, value)?);
-            // Without a prefix, a misplaced key would pass for the top-level key of the same name.
+            // The keys of `client-transport-security` get no prefix. A key that does not belong in that section would
+            // be mistaken for the top-level key of the same name.
             if !prefix.is_empty() || TLS_KEYS.contains(&name.as_str()) {
                 flags.insert(
                     format!("{prefix}{}", name.trim_start_matches(prefix)),
@@ -166,7 +171,8 @@ fn require_top_level_key(key: &str) -> Result<(), String> {
     Err(format!("etcd ignores `{key}` at the top level: {advice}"))
 }
 
-/// Recognises, by a key at the top level, the YAML files that operators mistake for etcd's own.
+/// Returns an explanation if this top-level key identifies another kind of YAML file, which operators mistake for
+/// etcd's.
 fn other_kind_of_file(key: &str) -> Option<String> {
     let reason = match key {
         "kind" | "apiVersion" => {

@@ -17,7 +17,7 @@ pub(super) struct Settings {
     pub(super) ignored_variables: BTreeSet<String>,
 }
 
-/// The beginning of the variables that etcd reads.
+/// The prefix of the variables that etcd reads.
 pub(super) const PREFIX: &str = "ETCD_";
 
 /// The words with which a shell exports the assignments that follow.
@@ -39,7 +39,7 @@ pub(super) fn has_assignment(text: &str) -> bool {
 /// Returns the value of each `ETCD_*` variable, by the name of its flag, and the names of the other variables.
 ///
 /// # Errors
-/// The first line that is not understood, with its number.
+/// Fails at the first line that is not understood. The message has the line number.
 pub(super) fn read(text: &str) -> Result<Settings, String> {
     let mut reader = Reader {
         lines: text.lines(),
@@ -70,7 +70,7 @@ struct Reader<'a> {
     is_unit: bool,
     /// Whether the reader is in `[Service]`, the only section in which systemd reads `Environment=`.
     is_in_service: bool,
-    /// The flags that were set before the last header of a file that is not a unit.
+    /// The flags that were set before the most recent section header. Stays empty for a systemd unit.
     earlier_sections: BTreeMap<String, String>,
     settings: Settings,
 }
@@ -88,7 +88,8 @@ impl<'a> Reader<'a> {
     /// Reads the statement that begins with `first_line`, and consumes the lines that continue it.
     fn read_statement(&mut self, first_line: &str) -> Result<(), String> {
         let mut line = first_line.to_owned();
-        // A backslash in a comment at the end of a line continues nothing either.
+        // A trailing backslash continues the line, unless it is part of a comment. `shlex` can split the line in that
+        // case.
         while line.ends_with('\\') && shlex::split(&line).is_none() {
             line.pop();
             line.extend(self.is_unit.then_some(' '));
@@ -171,7 +172,8 @@ impl<'a> Reader<'a> {
             if let Some(words) = shlex::split(&text) {
                 break words;
             }
-            // Otherwise two forgotten quotes would hide all variables between them.
+            // A quoted value must not continue into a line that begins with `ETCD_`. Otherwise, two forgotten quotes
+            // would hide all variables between them.
             let is_value = |line: &&str| !without_export(line.trim()).starts_with(PREFIX);
             let line = self.next_line().filter(is_value);
             text = format!("{text}\n{}", line.ok_or("a quote is not closed")?);
@@ -183,7 +185,8 @@ impl<'a> Reader<'a> {
                 (Some((name, value)), Some(_)) if name.starts_with(PREFIX) => {
                     variables.push((name, value.to_owned()));
                 }
-                // systemd takes spaces after the equals sign, and in a list, as a part of the value.
+                // systemd treats a word that follows a space as part of the value, for example after the equals sign or
+                // after a comma in a list.
                 (_, Some((_, value))) if value.is_empty() || value.ends_with(',') => *value += word,
                 (Some((name, value)), Some(_)) => variables.push((name, value.to_owned())),
                 (None, _) => {
@@ -232,7 +235,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Returns whether a unit's command runs etcd itself, with no arguments but variables. An empty command is a reset.
+/// Returns whether a unit's command runs etcd itself, with only variables as arguments. Also accepts an empty command,
+/// which resets `ExecStart=`.
 fn is_plain_etcd(command: &str) -> bool {
     let mut words = command.split_whitespace();
     let is_etcd = |program: &str| program.rsplit('/').next() == Some("etcd");

@@ -1,4 +1,8 @@
-//! `generate config --from-etcd`: settings that wait for the import, and whether store and certificates will fit.
+//! `margay generate config --from-etcd`: converts the configuration of an etcd member into settings for a node with a
+//! *door*, which is Margay's etcd proxy.
+//!
+//! With these settings, the door waits until etcd's data is imported, instead of creating an empty store. On request,
+//! this file also checks whether the data will fit, and whether the door will accept the certificates.
 
 use super::draft::{Draft, Severity};
 use super::etcd_file;
@@ -13,7 +17,8 @@ use margay_tls::client_fault;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A store needs a copy while it is checkpointed or imported, and the door needs a quarter of the host.
+/// The bytes of host memory that each byte of the store requires. A store is copied while it is checkpointed or
+/// imported, and the door needs a quarter of the host's memory.
 const MEMORY_PER_BYTE: u64 = 3;
 
 #[derive(Args, Debug)]

@@ -1,4 +1,7 @@
-//! `margay generate config`: the settings of the package, with those by which the nodes found a cluster and serve.
+//! `margay generate config`: prints a `margay.toml` for the nodes of a new cluster.
+//!
+//! The file is the packaged default configuration, plus the settings with which the nodes found the cluster and,
+//! optionally, run an etcd proxy (door) or a JSON proxy (gateway).
 
 mod draft;
 #[cfg(feature = "etcd")]
@@ -20,8 +23,9 @@ use serde::Serialize;
 use std::fmt::Write;
 
 const PACKAGED: &str = include_str!("../../../../package/margay.toml");
-/// The line of [`PACKAGED`] that has the node's port.
+/// The line of [`PACKAGED`] that sets the node's port.
 const PACKAGED_LISTEN: &str = "\nlisten = \"[::]:7400\"";
+/// How long after the file was generated blank nodes may use it to found the cluster.
 const FOUNDING_SECONDS: u64 = 60 * 60;
 
 /// Print settings from which the nodes form a new cluster within an hour
@@ -58,7 +62,7 @@ pub(super) struct ConfigFile {
     from: from_etcd::FromEtcd,
 }
 
-/// The file, for programs.
+/// The JSON output of `margay generate config`. `misfits` lists the problems that block a migration from etcd.
 #[derive(Serialize)]
 struct Report {
     text: String,

@@ -1,4 +1,5 @@
-//! What each setting of etcd becomes here, or why it has no equivalent.
+//! Translates the settings of an etcd member into settings of Margay and options of its *door*, which is the proxy that
+//! serves etcd's API. Each setting without an equivalent produces a note for the operator.
 
 use super::draft::Severity;
 use super::etcd_file::Flags;
@@ -8,7 +9,7 @@ use margay_client::input::Endpoint;
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 
-/// A door has these under the same names.
+/// The settings of etcd that the door accepts as options of the same name.
 const SAME: [&str; 6] = [
     "quota-backend-bytes",
     "max-request-bytes",
@@ -18,12 +19,12 @@ const SAME: [&str; 6] = [
     "auto-compaction-retention",
 ];
 
-/// The spellings of a truth value: those of Go for variables, and those of YAML 1.1.
+/// The spellings of true: those of Go, which apply to variables, and those of YAML 1.1.
 const TRUE: [&str; 6] = ["true", "t", "1", "yes", "y", "on"];
 const FALSE: [&str; 6] = ["false", "f", "0", "no", "n", "off"];
 
-/// What an operator needs to know of the settings that are left out, by the beginnings of their names. The first row
-/// that matches counts.
+/// Advice for the operator about settings that have no equivalent. Each row begins with the name prefixes that it
+/// applies to, and the first matching row is used.
 const ADVICE: [(&[&str], Severity, &str); 20] = [
     (
         &["client-crl-file"],
@@ -132,24 +133,27 @@ const ADVICE: [(&[&str], Severity, &str); 20] = [
     ),
 ];
 
-/// The settings of one member of etcd, in Margay's words.
+/// The settings of one etcd member, translated for Margay.
 pub(super) struct Translation {
-    /// Those that are not translated yet.
+    /// The settings of etcd that have not been translated yet.
     rest: Flags,
     pub(super) name: Option<String>,
     pub(super) nodes: Vec<String>,
     pub(super) listen: Vec<SocketAddr>,
-    /// Of the door.
+    /// The command-line options of the door.
     pub(super) options: Vec<String>,
     pub(super) notes: Vec<(Severity, String)>,
 }
 
 impl Translation {
+    /// Translates the settings of one etcd member.
+    ///
     /// # Errors
-    /// A value that cannot be read.
+    /// Fails if a value cannot be parsed, if the settings for TLS are incomplete, or if etcd reads its settings from
+    /// another file.
     pub(super) fn of(mut flags: Flags) -> Result<Self, String> {
         flags.retain(|_, value| !FALSE.contains(&value.to_lowercase().as_str()));
-        // The file would seem to say that etcd has no TLS.
+        // With `config-file`, etcd ignores its variables. Translating them could wrongly suggest that etcd has no TLS.
         if let Some(path) = flags.get("config-file") {
             return Err(format!(
                 "etcd reads {path} instead of these variables, so name that file"
@@ -170,7 +174,7 @@ impl Translation {
             .try_for_each(|name| it.pass_on(name).map(drop))?;
         for prefix in ["experimental-", ""] {
             if let Some(time) = it.take(&format!("{prefix}watch-progress-notify-interval"))? {
-                // YAML has it in nanoseconds.
+                // In YAML, the interval is a plain number of nanoseconds.
                 let time = time
                     .parse()
                     .map_or(time, |ns: u64| format!("{}ms", ns.div_ceil(1_000_000)));
@@ -192,12 +196,12 @@ impl Translation {
         Ok(it)
     }
 
-    /// The value of `etcd.options`.
+    /// Returns the door's options as the value of the setting `etcd.options`.
     pub(super) fn options_text(&self) -> String {
         Vec::from_iter(self.options.iter().map(|it| quoted(it))).join(" ")
     }
 
-    /// The value of an option of the door.
+    /// Returns the value of the door's option `--name`, if it is set.
     pub(super) fn option(&self, name: &str) -> Option<&str> {
         (self.options.iter())
             .find_map(|it| it.strip_prefix("--")?.strip_prefix(name)?.strip_prefix('='))
@@ -212,7 +216,7 @@ impl Translation {
         }
     }
 
-    /// Returns whether it is set.
+    /// Turns a setting of etcd into the door's option of the same name. Returns whether the setting was present.
     fn pass_on(&mut self, name: &str) -> Result<bool, String> {
         let option = self.take(name)?.map(|value| format!("--{name}={value}"));
         self.options.extend(option.clone());
@@ -222,7 +226,7 @@ impl Translation {
     fn take_urls(&mut self, name: &str) -> Result<Vec<Url>, String> {
         let text = self.take(name)?.unwrap_or_default();
         let urls = text.split(',').map(str::trim).filter(|it| !it.is_empty());
-        // The members of `initial-cluster` have their names in front.
+        // In `initial-cluster`, each URL is preceded by `NAME=`.
         let read = |url: &str| Url::read(url.rsplit('=').next().unwrap_or(url));
         urls.map(|it| {
             read(it).ok_or_else(|| format!("{name} has `{it}`, which is no URL with a port"))
@@ -243,7 +247,7 @@ impl Translation {
             .map(str::trim)
             .filter(|it| !it.is_empty());
         let mut seen: Vec<&str> = Vec::new();
-        // A member with several URLs is there once for each.
+        // A member with several URLs appears once for each. Only its first URL is used.
         for (member, url) in names.zip(self.take_urls("initial-cluster")?) {
             let name = member.split('=').next().unwrap_or(member);
             if !seen.contains(&name) {
@@ -251,12 +255,12 @@ impl Translation {
                 self.nodes.push(url.host.parse::<Endpoint>()?.to_string());
             }
         }
-        // The members' files may list them in different orders, and the nodes must agree.
+        // Each member's file may list the members in a different order, but all nodes must have the same list.
         self.nodes.sort_unstable();
         Ok(())
     }
 
-    /// Returns whether clients use TLS.
+    /// Translates the listen and advertise URLs. Returns whether clients use TLS.
     fn take_addresses(&mut self) -> Result<bool, String> {
         if let Entry::Vacant(entry) = self.rest.entry("listen-client-urls".to_owned()) {
             let text = format!(
@@ -288,7 +292,8 @@ impl Translation {
         Ok(has_tls)
     }
 
-    /// One port of a door either has TLS at all its addresses, or at none.
+    /// Returns the socket addresses of the URLs that match `has_tls` and have an IP address, and adds a note for each
+    /// other URL. A listener of the door uses TLS either at all of its addresses or at none.
     fn addresses(&mut self, name: &str, urls: Vec<Url>, has_tls: bool) -> Vec<SocketAddr> {
         let mut addresses: Vec<SocketAddr> = Vec::new();
         for url in urls {
@@ -379,7 +384,7 @@ impl Url {
     fn address(&self) -> Option<SocketAddr> {
         let host = match self.host.as_str() {
             "localhost" => "127.0.0.1",
-            // Go listens for both families at any unspecified address. In Margay, 0.0.0.0 is IPv4 alone.
+            // At any unspecified address, Go listens on both IPv4 and IPv6. In Margay, 0.0.0.0 means IPv4 only.
             "" | "0.0.0.0" => "[::]",
             host => host,
         };

@@ -1,11 +1,18 @@
-//! An operator takes backups of one moment while the faults come.
+//! Simulates an operator who takes backups while faults are injected, and checks these backups.
+//!
+//! A backup of several groups may claim to be *of one moment*: there was an instant at which the committed log of each
+//! group ended at that group's saved checkpoint. To achieve that, each leader appends a checkpoint entry and then
+//! *holds*, which means that it appends nothing more until it is released. The leader also *pins* the checkpoint, so
+//! that the checkpoint stays available for reading. If all leaders report that their holds were unbroken, this file
+//! checks the claim against the commits that the simulator has observed.
 //!
 //! ```text
-//!   Prepare ──> Hold, until all are committed ──> Release, until all are unbroken ──> judged ──> read ──> Drop
+//!   Prepare ──> Hold, until all are Committed ──> Release, until all are Unbroken ──> check ──> read ──> Drop
 //! ```
 //!
-//! It is worse than the command: it asks one group after the other, takes any replica that believes that it leads,
-//! stalls between its steps, and sometimes dies. No claim may depend on its being quick.
+//! The claim must not depend on the speed of the operator, so this operator behaves worse than `margay backup create`.
+//! It asks the groups one after another, uses any replica that believes itself to be the leader, stalls between its
+//! steps, and sometimes dies without dropping its pins.
 
 use crate::checkers::commit_timeline::CommitTimeline;
 use crate::network::NetworkSlot;
@@ -24,24 +31,26 @@ const MS: u64 = 1_000_000;
 /// The longest pause between two backups.
 const PAUSE_NS_MAX: u64 = 400 * MS;
 
-/// The longest stall. It outlasts a hold and an election.
+/// The longest stall of the operator between two steps. It is longer than a hold and an election.
 const STALL_NS_MAX: u64 = 1_500 * MS;
 
-/// How often a step is repeated for one group, and the pause in between.
+/// How often a step is sent for one group before the backup is abandoned.
 const REPEATS_MAX: usize = 40;
+/// The pause before a step is sent again.
 const REPEAT_PAUSE_NS: u64 = 5 * MS;
 
-/// Most groups in one backup.
+/// The maximum number of groups in one backup.
 const GROUPS_MAX: u64 = 4;
 
-/// One attempt.
+/// One attempt to take a backup.
 struct Backup<'a> {
     terminal: Terminal<'a>,
     run: u64,
     leaders: BTreeMap<GroupId, NetworkSlot>,
 }
 
-/// Lets about this much time pass. Also returns how many backups have claimed one moment, all of them rightly.
+/// Runs the world for about `time_ns` while an operator takes backups. Returns the world, and the number of backups of
+/// several groups that claimed to be of one moment. Fails if a claim is wrong.
 pub(crate) fn run_with_backups(
     world: World,
     seed: u64,
@@ -76,7 +85,7 @@ pub(crate) fn run_with_backups(
 }
 
 impl<'a> Backup<'a> {
-    /// Some of the groups that clients use.
+    /// Picks some of the groups that clients use, each with a node that believes itself to be the leader.
     fn draw(terminal: Terminal<'a>, random: &mut Random) -> Self {
         let world = terminal.world.borrow();
         let is_used = |group| world.offered.iter().any(|(it, _)| *it == group);
@@ -99,7 +108,7 @@ impl<'a> Backup<'a> {
         }
     }
 
-    /// The pinned entries, if all holds were unbroken.
+    /// Prepares, holds and releases all groups. Returns the index of each pinned checkpoint if all holds were unbroken.
     async fn take(&self, random: &mut Random) -> Option<BTreeMap<GroupId, Index>> {
         for group in self.leaders.keys() {
             (self.finish(*group, HoldAction::Prepare).await? == HoldStage::Ready).then_some(())?;
@@ -121,7 +130,8 @@ impl<'a> Backup<'a> {
         Some(pins).filter(|it| !it.is_empty())
     }
 
-    /// Each pin that can be read has its own entry, and the bytes that its node has hashed.
+    /// Checks each pinned checkpoint that can still be read. Its index must be the index at which the group was held,
+    /// and the bytes that arrive must have the size and hash that the node reported.
     async fn read(&self, pins: &BTreeMap<GroupId, Index>) -> Result<(), String> {
         for (group, index) in pins {
             let Some(HoldStage::Pinned(state)) = self.finish(*group, HoldAction::Look).await else {
@@ -137,7 +147,8 @@ impl<'a> Backup<'a> {
         Ok(())
     }
 
-    /// The size and the hash of a state, unless its pin is lost meanwhile.
+    /// Downloads a pinned state, and returns its size and hash. Returns `None` if a chunk cannot be fetched, for
+    /// example because the pin was lost in the meantime.
     async fn read_state(&self, group: GroupId, chunks: u32) -> Option<(u64, u128)> {
         let (leader, mut bytes, mut hash) = ([self.leaders[&group]], 0, Xxh3::new());
         for number in 0..chunks {
@@ -157,7 +168,8 @@ impl<'a> Backup<'a> {
         }
     }
 
-    /// Repeats a step while its answer says so.
+    /// Repeats a step while the leader reports that it is busy or has not finished. Returns the final stage, or `None`
+    /// if a request fails or `REPEATS_MAX` is reached.
     async fn finish(&self, group: GroupId, action: HoldAction) -> Option<HoldStage> {
         for _ in 0..REPEATS_MAX {
             let stage = self.ask(group, action).await?;

@@ -1,7 +1,9 @@
-//! Three nodes without faults, to count whether the work of a command grows with their shards.
+//! Measures whether the work for one command grows with the number of shards (cores) per node. The simulated cluster
+//! has three nodes and no faults.
 //!
-//! Each shard has the same load: `GROUPS_PER_SHARD` groups, each with one session that submits a command in every
-//! `PAUSE_NS`. One client has all sessions. Time moves in steps of `STEP_NS`, and each message and write takes one.
+//! Every shard gets the same load: `GROUPS_PER_SHARD` groups, each with one session that submits a command every
+//! `PAUSE_NS`. A single client owns all sessions. Time advances in steps of `STEP_NS`, and each message and each disk
+//! write takes one step.
 
 use crate::disk::options::DiskOptions;
 use crate::node::node::{Node, small_log_options};
@@ -23,14 +25,16 @@ const STEP_NS: u64 = MS;
 const NODES: usize = 3;
 const GROUPS_PER_SHARD: u32 = 6;
 const PAUSE_NS: u64 = 10 * MS;
-/// The commands of each session. They take a whole number of beats.
+/// The number of commands that each session submits during the measurement. Together they take a whole number of
+/// heartbeat intervals.
 const ROUNDS: usize = 120;
-/// In this time, new groups elect their leaders.
+/// The time that new groups are given to elect their leaders.
 const CALM_NS: u64 = 1_000 * MS;
-/// How long the cluster may take to form, or to answer.
+/// How long the cluster may take to form, or to answer the commands.
 const TIMEOUT_NS: u64 = 20_000 * MS;
 
-/// What is counted.
+/// The names of the counters. A *turn* is one iteration of a shard's event loop. A *peer* is a shard of another node,
+/// and a *sibling* is another shard of the same node. A *hop* is a request that is forwarded to a sibling.
 pub const COLUMNS: [&str; 7] = [
     "turns",
     "peer frames",
@@ -41,22 +45,23 @@ pub const COLUMNS: [&str; 7] = [
     "hops",
 ];
 
-/// The work of all nodes for a thousand commands, in the order of [`COLUMNS`].
+/// The work of all nodes per thousand commands, in the order of [`COLUMNS`].
 pub type Row = [u64; COLUMNS.len()];
 
-/// The work that a run took.
+/// The work that was counted in one measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct WorkCounts {
-    /// Of all shards.
+    /// The work of all shards, per thousand commands.
     pub all: Row,
-    /// Of shard 0, for its share of the commands.
+    /// The work of shard 0 of all nodes, per thousand commands of that shard's share of the load.
     pub first: Row,
 }
 
-/// A table of the work with 1, 2, 4 .. shards on each node, up to `most`.
+/// Measures the work with 1, 2, 4 and so on up to `most` shards per node, and returns it as a Markdown table. Further
+/// rows show shard 0 alone, nodes with unequal numbers of shards, and a client that names no shard.
 ///
 /// # Errors
-/// As of [`measure`].
+/// Fails if a call of [`measure`] fails.
 pub fn table(seed: u64, most: u16, trace: &Trace) -> Result<String, String> {
     let rule = " --- |".repeat(COLUMNS.len() + 1);
     let mut text = format!(
@@ -92,11 +97,11 @@ pub fn table(seed: u64, most: u16, trace: &Trace) -> Result<String, String> {
     Ok(text)
 }
 
-/// Counts the work of nodes with so many shards. The first node decides the load. A client that does not name shards
-/// sends all its frames to shard 0.
+/// Counts the work of three nodes with the given numbers of shards. The load is proportional to the number of shards of
+/// the first node. If `names_shards` is false, the client sends all its frames to shard 0.
 ///
 /// # Errors
-/// A promise that is broken, or work that does not end.
+/// Fails if a checker finds a violation, or if the cluster does not finish its work in time.
 pub fn measure(
     seed: u64,
     shard_counts: [u16; NODES],
@@ -137,7 +142,7 @@ pub fn measure(
         terminal.pause(CALM_NS).await;
         let client = client.with_steady_sessions(&world.borrow().offered, names_shards);
         world.borrow_mut().clients.push(client);
-        // The first commands find their leaders.
+        // Warm up, so that the client has found all leaders before the measurement.
         load(terminal, ROUNDS / 10).await?;
         count(terminal).await
     };
@@ -147,7 +152,7 @@ pub fn measure(
     })
 }
 
-/// Submits so many commands in each session, and waits for their answers.
+/// Submits `rounds` commands in each session, and waits for their answers.
 async fn load(terminal: Terminal<'_>, rounds: usize) -> Result<(), String> {
     for _ in 0..rounds {
         {
@@ -171,7 +176,7 @@ async fn count(terminal: Terminal<'_>) -> Result<WorkCounts, String> {
     let done_before = terminal.world.borrow().history.done_count;
     load(terminal, ROUNDS).await?;
     let commands = terminal.world.borrow().history.done_count - done_before;
-    // Taken first, because the question about hops is work, too.
+    // Copy the counters first, because the status requests of `forwarded` cause work too.
     let works: Vec<_> = terminal
         .world
         .borrow()
@@ -207,7 +212,7 @@ const fn row_of(it: WorkCounters, forwarded: u64) -> Row {
     ]
 }
 
-/// How many frames have hopped to each shard of each node.
+/// Returns, for each shard of each node, how many requests other shards have forwarded to it.
 async fn forwarded(terminal: Terminal<'_>) -> Result<Vec<u64>, String> {
     let request = StatusRequest {
         from_group: GroupId::SYSTEM,

@@ -1,26 +1,29 @@
-//! The phase between the faults and the healed world. Everything works except for one node that stays broken, or for
-//! disks that are all full. Clients must be served all the same.
+//! Checks that the cluster serves clients while one fault persists.
+//!
+//! A run normally ends by repairing all faults, which would hide a cluster that waits for a broken node. This phase
+//! comes before that end. It repairs everything, and then either breaks one node or fills all disks. Clients must still
+//! be served.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::network::NetworkSlot;
 use crate::world::world::{ScheduledAction, World};
 use margay_types::{Random, Rules};
 
-/// Longer than any run takes: these repairs are made only when the world is healed.
+/// A delay that is longer than any run. A repair with this delay happens only when `World::heal` ends all faults.
 const NEVER_NS: u64 = u64::MAX / 4;
 
-/// What stays broken.
+/// The fault that persists during this phase.
 #[derive(Clone, Copy, Debug)]
 enum LastingFault {
-    /// Its machine is off.
+    /// The node is powered off.
     Off,
     /// The process of the node is stopped, but its kernel still accepts connections.
     Stopped,
-    /// Its disk is full.
+    /// The node's disk is full.
     Full,
-    /// No other node can reach it, but clients can.
+    /// The node is cut off from all other nodes, but clients can reach it.
     CutOff,
-    /// It receives nothing from one other node, but that node receives from it.
+    /// The node receives nothing from one other node, while messages in the opposite direction still arrive.
     OneWayCut,
     /// The disks of all nodes are full.
     AllFull,
@@ -39,27 +42,29 @@ const LASTING_FAULTS: [LastingFault; 7] = [
 ];
 
 impl World {
-    /// Runs this phase in half of the worlds that have a node to spare. Heals the world except for one fault, lets all
-    /// work under way end, and requires every group to take a command.
+    /// Repairs all faults, injects one lasting fault, and checks that the pending work completes and that every group
+    /// accepts a command. This happens for half of the seeds whose cluster can spare a node.
     ///
     /// # Errors
-    /// A promise that is broken, or work that waits for the broken node.
+    /// Fails if a checker finds a violation, or if some work waits for the broken node.
     pub fn run_degraded(&mut self, seed: u64) -> Result<(), String> {
         let mut random = Random::new(seed ^ 0x6C69_6D70);
         let has_spare = self.nodes.len() > 2 && self.operator.is_idle() && !self.offered.is_empty();
-        // A node that is gone may have been the one to spare.
+        // If a node has left or was removed, the cluster may not be able to spare another.
         if !has_spare || !self.dismissed.is_empty() || random.chance(1, 2) {
             return Ok(());
         }
         self.heal();
-        // With a broken and a damaged node, an operator may have to decide. Healing itself may have flipped a bit.
+        // If one node has lost data and a second node breaks, the cluster may need an operator. This check follows
+        // `heal`, because `heal` carries out the bit flips that were still scheduled.
         if self.has_damaged_node() {
             return Ok(());
         }
         let fault = *random.pick(&LASTING_FAULTS);
         let is_full = match fault {
             LastingFault::AllFull | LastingFault::AllFullAndRestarted => true,
-            // Under the first rules, a leader does not give up its role to a member that has room.
+            // Under the first rules (the oldest cluster version), a leader with a full disk does not hand over to a
+            // member that has free space.
             LastingFault::Full => self.rules_plan.eventual() == Rules::FIRST,
             LastingFault::Off
             | LastingFault::Stopped
@@ -75,8 +80,8 @@ impl World {
         self.inject_lasting(slot, fault);
         self.degraded = vec![slot];
         if let LastingFault::OneWayCut = fault {
-            // The two nodes have no working connection. If one of them leads, the other never catches up, so the run
-            // waits for neither.
+            // The two nodes have no working connection. If either is a leader, the other never catches up, so the run
+            // waits for neither node.
             self.degraded.push(usize::from(slot == 0));
         }
         let served = self.serve_all();

@@ -1,12 +1,20 @@
-//! The majority of the nodes is lost for good, and two operators recover the cluster.
+//! Simulates the permanent loss of a majority of the nodes, and its repair by two operators who run `margay recover` at
+//! the same time.
+//!
+//! A forced recovery lets a group continue without its quorum, and begins a new *history* of the group's log. Committed
+//! entries may be lost. If survivors that cannot reach each other recover the same group, its log *forks* into two
+//! histories. The run has these phases:
 //!
 //! ```text
-//!   faults ── the loss ── both operators try, under faults ── calm: both finish ── the survivors meet
-//!          ── the lost nodes may return ── one operator chooses between forks ── every group serves
+//!   random faults ──> the majority is lost ──> both operators try to recover, under faults
+//!     ──> the faults end, and both operators finish ──> the survivors are reconnected
+//!     ──> the lost nodes may return ──> one operator chooses between forks ──> the groups must serve
 //! ```
 //!
-//! From the loss on, logs go back and fork. So only `checkers::histories` judges them, and the clients of that time are
-//! only a load.
+//! The usual checkers assume that each group has a single log. After the loss, `checkers::histories` therefore checks
+//! the logs instead. The existing clients then only generate load, and their answers are not checked.
+//!
+//! Group 0 is the metadata group, which records the cluster's nodes and keyspaces.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::faults::trials::{Trial, Trials};
@@ -26,28 +34,30 @@ use margay_wire::admin::{KeyspaceCreate, Run, Survivor};
 use std::cell::RefCell;
 
 const MS: u64 = 1_000_000;
-/// How long a calm world may take to reach a state.
+/// How long the cluster may take to reach an expected state when there are no faults.
 const TIMEOUT_NS: u64 = 20_000 * MS;
-/// The loss comes when the cluster has done so many commands.
+/// The nodes are not lost until the clients have completed this many commands.
 const COMMANDS_MIN: u64 = 10;
-/// How often an operator runs the command in one round with bad luck.
+/// How often an operator runs `margay recover` in each round in which the command may be killed.
 const UNLUCKY_RUNS: u32 = 3;
-/// The most runs in a calm world, where the last faults may still show.
+/// The maximum number of attempts to recover after the faults have ended. The first attempts may still fail from the
+/// effects of the last faults.
 const CALM_RUNS_MAX: u32 = 10;
-/// How the command refuses a group that has only new replicas.
+/// Part of the error with which `margay recover` refuses a group that has only new replicas, which never caught up.
 const UNFILLED: &str = "no node that answers has a filled replica";
 
-/// What the survivors see of each other while they are recovered.
+/// Whether the surviving nodes can reach each other during the recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SurvivorLinks {
     Together,
-    /// Each operator reaches one survivor, and recovers everything there.
+    /// The survivors are partitioned into two sides. Each operator reaches one side, and recovers all groups there.
     Apart,
-    /// The same, but group 0 is recovered only after they have met.
+    /// The survivors are partitioned into two sides, but group 0 is recovered only after they have been reconnected.
     ApartButSystem,
 }
 
-/// The options of a run with this trial. Its checker knows of no damage, no deletion and no mistake of a machine.
+/// Adapts the options to a run with `Trial::Recovery`. Most other trials (optional faults and checks) are removed,
+/// because the history checker cannot handle damaged disks, deleted keyspaces or faulty state machines.
 pub(crate) fn adapt_options(options: &RunOptions) -> RunOptions {
     let trials = [Trial::Recovery, Trial::Moving, Trial::Replacing].into_iter();
     let trials = trials.filter(|it| options.trials.has(*it));
@@ -59,18 +69,19 @@ pub(crate) fn adapt_options(options: &RunOptions) -> RunOptions {
     }
 }
 
-/// The script of the run.
+/// The state of the script that drives the scenario.
 struct Disaster<'a> {
     terminal: Terminal<'a>,
     random: Random,
     survivors: Vec<NetworkSlot>,
     lost: Vec<NetworkSlot>,
     links: SurvivorLinks,
-    /// Pairs of places between which nothing passes, whatever else is mended.
+    /// The pairs of network slots that cannot reach each other. They are cut again before every step, so they stay cut
+    /// when other faults are repaired.
     partitions: &'a RefCell<Vec<(NetworkSlot, NetworkSlot)>>,
 }
 
-/// Plays the schedule above, and returns the world at its end.
+/// Runs the scenario that the module header describes, and returns the final world.
 pub(crate) fn recover(world: World, options: &RunOptions) -> Result<World, String> {
     let mut random = Random::new(options.seed ^ 0x7265_636F_7665);
     let mut survivors: Vec<NetworkSlot> = (0..world.nodes.len()).collect();
@@ -113,7 +124,7 @@ impl<'a> Disaster<'a> {
             (is_forming || world.history.done_count < COMMANDS_MIN)
                 .then(|| "the cluster does not serve".to_owned())
         };
-        // Some schedules leave a cluster no time to form.
+        // Some fault schedules never leave the cluster enough time to form. End the faults in that case.
         if self
             .terminal
             .wait_for(TIMEOUT_NS / 2, unformed)
@@ -129,7 +140,8 @@ impl<'a> Disaster<'a> {
         self.lose_majority();
         let had_system_log = [0, 1].map(|number| self.has_system_log(self.side(number)));
         let [mut one, mut other] = [0, 1].map(|number| self.make_operator(number, has_faults));
-        // Under heavy faults few runs get far, so in the second round only their own bad luck is left.
+        // Few attempts get far under heavy faults, so the random faults end after the first round. In the second round,
+        // the operators only suffer their own faults: killed commands and power cuts.
         for _ in 0..2 {
             both(try_often(&mut one), try_often(&mut other)).await;
             self.terminal.world.borrow_mut().heal();
@@ -138,7 +150,8 @@ impl<'a> Disaster<'a> {
         for (operator, had_log) in [&mut one, &mut other].into_iter().zip(had_system_log) {
             (operator.keep, operator.is_unlucky) = (None, false);
             let outcome = finish(operator).await;
-            // The loss may come while a survivor's replica of group 0 is being replaced. Then nothing can be kept.
+            // A survivor's replica of group 0 may have been in the middle of a replacement when the nodes were lost.
+            // There is then no log to recover from, and the refusal is correct.
             let is_refused = outcome.as_ref().is_err_and(|why| why.contains(UNFILLED));
             if is_refused && !had_log && !self.has_system_log(&operator.reached) {
                 return Ok(());
@@ -149,7 +162,7 @@ impl<'a> Disaster<'a> {
         self.terminal.note("the survivors can see each other");
         self.terminal.pause(1_500 * MS).await;
         if self.links == SurvivorLinks::Apart {
-            // Each side has given the other up, so one of them is stopped.
+            // Each side has declared the other side's nodes lost, so one side is stopped.
             self.stop(&other.reached);
         } else {
             (one.reached, one.takes_all) = (self.survivors.clone(), true);
@@ -163,7 +176,7 @@ impl<'a> Disaster<'a> {
         self.check_groups_serve(&groups).await
     }
 
-    /// One survivor misses the last entries.
+    /// Cuts one survivor off for a while, so that it misses the last entries before the loss.
     async fn leave_one_behind(&mut self) {
         let behind = *self.random.pick(&self.survivors);
         let others = self.survivors.iter().chain(&self.lost);
@@ -187,7 +200,8 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    /// The nodes are lost, and the wall between the survivors rises.
+    /// Stops the lost nodes, and switches off the checks that a recovery would violate. Unless `links` is `Together`,
+    /// it also partitions the survivors, and lets each client reach only one side.
     fn lose_majority(&self) {
         let (lost, links) = (&self.lost, self.links);
         self.terminal
@@ -217,7 +231,7 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    /// The survivors that an operator reaches.
+    /// Returns the survivors that the operator with this number can reach.
     fn side(&self, number: usize) -> &[NetworkSlot] {
         match (self.links, number) {
             (SurvivorLinks::Together, _) => &self.survivors,
@@ -226,7 +240,7 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    /// Does one of these nodes run a replica of group 0 that has entries or a state?
+    /// Returns whether any of these nodes runs a replica of group 0 that has entries or a checkpoint.
     fn has_system_log(&self, slots: &[NetworkSlot]) -> bool {
         let world = self.terminal.world.borrow();
         let mut replicas = slots.iter().flat_map(|it| world.nodes[*it].replicas());
@@ -246,7 +260,8 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    /// Only `heal` or the script starts these nodes again.
+    /// Stops these nodes and cancels their scheduled restarts. They stay down until `World::heal` or this script starts
+    /// them.
     fn stop(&self, slots: &[NetworkSlot]) {
         let world = &mut *self.terminal.world.borrow_mut();
         for slot in slots {
@@ -259,7 +274,8 @@ impl<'a> Disaster<'a> {
         world.scheduled.retain(|_, repair| !starts(repair));
     }
 
-    /// They are a majority of the old history, and must find that they are gone.
+    /// Restarts the lost nodes, and waits until their processes have exited. Although they are a majority of the old
+    /// configuration, they must find out that the cluster has given them up.
     async fn bring_lost_back(&self) -> Result<(), String> {
         for slot in &self.lost {
             let mut world = self.terminal.world.borrow_mut();
@@ -274,7 +290,8 @@ impl<'a> Disaster<'a> {
         self.terminal.wait_for(TIMEOUT_NS, running).await
     }
 
-    /// One new client, whose answers are checked again. It does only what it is told.
+    /// Replaces all clients with a single new client, whose answers are checked again. That client starts no work on
+    /// its own.
     fn renew_clients(&mut self) {
         let world = &mut *self.terminal.world.borrow_mut();
         let endpoints: Vec<String> = world.nodes.iter().map(|it| it.address.clone()).collect();
@@ -285,7 +302,8 @@ impl<'a> Disaster<'a> {
         world.history = History::default();
     }
 
-    /// A keyspace can be created, and it and all earlier ones take a command.
+    /// Checks that a new keyspace can be created, and that its group and the recovered `groups` each accept a command.
+    /// Groups with the `Publisher` machine are skipped.
     async fn check_groups_serve(&self, groups: &[GroupId]) -> Result<(), String> {
         let create = KeyspaceCreate {
             name: "after".to_owned(),
@@ -298,7 +316,7 @@ impl<'a> Disaster<'a> {
         self.change(|world| {
             let mut offered = std::mem::take(&mut world.offered);
             offered.append(&mut world.idle);
-            // The checker of events needs the whole past of its group.
+            // The event checker needs the complete past of a group, which a recovery may have lost.
             offered
                 .retain(|(group, kind)| groups.contains(group) && *kind != MachineKind::Publisher);
             world.offered = offered;
@@ -323,7 +341,7 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    /// Gives the operator or the client some work, and waits for its end.
+    /// Calls `begin`, which gives work to the operator or the client, and waits until that work is done.
     async fn change(&self, begin: impl FnOnce(&mut World)) -> Result<(), String> {
         begin(&mut self.terminal.world.borrow_mut());
         let left = |world: &World| {
@@ -339,7 +357,7 @@ impl<'a> Disaster<'a> {
     }
 }
 
-/// Runs the command some times, whatever comes of it.
+/// Runs `margay recover` `UNLUCKY_RUNS` times, and ignores the results.
 async fn try_often(operator: &mut RecoveryOperator<'_>) {
     for _ in 0..UNLUCKY_RUNS {
         let pause_ns = operator.random.below(600 * MS);
@@ -349,7 +367,7 @@ async fn try_often(operator: &mut RecoveryOperator<'_>) {
     }
 }
 
-/// Repeats the command until it succeeds.
+/// Repeats `margay recover` until it succeeds, at most `CALM_RUNS_MAX` times.
 async fn finish(operator: &mut RecoveryOperator<'_>) -> Result<(), String> {
     let mut outcome = Ok(());
     for _ in 0..CALM_RUNS_MAX {
@@ -363,7 +381,9 @@ async fn finish(operator: &mut RecoveryOperator<'_>) -> Result<(), String> {
     outcome.map_err(|why| format!("the recovery fails in a calm world: {why}"))
 }
 
-/// Drops what is set aside, until each group has one history, and all its replicas are up to date. Returns the groups.
+/// Drops the replicas of losing forks and of groups that group 0 does not know, once their nodes have set them aside
+/// (quarantined them). Continues until each group has one history and all its replicas are up to date. Returns the ids
+/// of the groups.
 async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<GroupId>, String> {
     let end_ns = operator.terminal.now_ns() + TIMEOUT_NS;
     let mut was_converged = false;
@@ -385,7 +405,8 @@ async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<Gro
                 lack = Some(format!("group {group} does not heal: {replicas:?}"));
             }
         }
-        // A node with a new replica of group 0 finds only at its next tick which groups are unknown.
+        // Require convergence twice in a row. A node with a new replica of group 0 notices only at its next tick which
+        // of its groups are unknown to group 0.
         let is_confirmed = std::mem::replace(&mut was_converged, lack.is_none());
         match lack {
             None if is_confirmed => return Ok(groups.into_iter().collect()),
@@ -395,14 +416,15 @@ async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<Gro
     }
 }
 
-/// Of the histories that have a leader, the one with the most recoveries.
+/// Returns the number of the history to keep. Among the histories with a leader, it has the most recoveries.
 fn chosen_history(replicas: &[Survivor]) -> Option<u32> {
     let led = replicas.iter().filter(|it| it.remains.leader.is_some());
     let ranks = led.map(|it| (it.history.recoveries().len(), it.history.number()));
     ranks.max().map(|(_, number)| number)
 }
 
-/// Do these replicas have one history, one leader and one log, and has each voter that is reached its replica?
+/// Returns whether these replicas agree on their history, their leader and what is committed, and none is set aside.
+/// There must also be at least as many replicas as there are voters on the `reached` nodes.
 fn is_converged(replicas: &[Survivor], reached: &[NetworkSlot]) -> bool {
     let Some(first) = replicas.first() else {
         return false;

@@ -1,15 +1,16 @@
-//! Finds a seed that detects a rule broken on purpose.
+//! Finds a seed with which the simulator detects a *mutant*, which is a bug that is switched on deliberately. Such a
+//! seed shows that the checkers can catch the bug.
 //!
 //! Seeds are tried in order, short runs before long ones, until a run fails. Which seed fails depends on every random
-//! draw of the world. So the search is repeated when the world changes, and its results are kept as lines that a test
-//! repeats:
+//! draw of the simulation, so the search must be repeated when the simulation changes. Each result is saved as a line,
+//! which a test replays:
 //!
 //! ```text
 //!   vote-not-durable 7 2000 two votes in term 3 of group 5
-//!          │         │  │    └ what the run reported
-//!          │         │  └ milliseconds in which faults may come
-//!          │         └ seed
-//!          └ the broken rule; a line that starts with `#` says that no seed detected it
+//!          │         │  │    └ the error that the run reported
+//!          │         │  └ for how many milliseconds faults are injected
+//!          │         └ the seed
+//!          └ the mutant; a line that starts with `#` says that no seed detected it
 //! ```
 
 use crate::plan::options::RunOptions;
@@ -19,19 +20,19 @@ use margay_types::mutant::{self, Mutant};
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// Longest complaint that is kept in a line, in characters.
+/// The maximum length of the error message in a line, in characters.
 const COMPLAINT_CHARS_MAX: usize = 140;
 
-/// A run that detected a broken rule.
+/// A run that detected a mutant (a deliberate bug).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Detection {
-    /// The rule that was broken.
+    /// The mutant that was switched on.
     pub mutant: Mutant,
     /// The seed of the run.
     pub seed: u64,
-    /// How long faults may come, in virtual milliseconds.
+    /// For how long faults were injected, in virtual milliseconds.
     pub faulty_ms: u64,
-    /// What the run reported, shortened to one line.
+    /// The error that the run reported. `Display` shortens it to one line.
     pub complaint: String,
 }
 
@@ -54,10 +55,10 @@ impl fmt::Display for Detection {
 }
 
 impl Detection {
-    /// Reads a line. Returns `None` if it is blank or a comment.
+    /// Parses a line that `Display` has written. Returns `None` if the line is empty or a comment.
     ///
     /// # Panics
-    /// If the line is neither of these, nor a valid entry.
+    /// Panics if any other line does not begin with a mutant's name, a seed and a number of milliseconds.
     #[must_use]
     pub fn of_line(line: &str) -> Option<Self> {
         if line.is_empty() || line.starts_with('#') {
@@ -78,7 +79,8 @@ impl Detection {
     }
 }
 
-/// Runs a seed, with a rule broken if one is given. Returns what went wrong, in words.
+/// Runs a seed, with the mutant `broken` switched on if one is given. Returns the error of the run, or `None` if the
+/// run passes.
 #[must_use]
 pub fn complaint(broken: Option<Mutant>, seed: u64, faulty_ms: u64) -> Option<String> {
     let options = RunOptions::of_seed(seed, faulty_ms);
@@ -89,7 +91,8 @@ pub fn complaint(broken: Option<Mutant>, seed: u64, faulty_ms: u64) -> Option<St
     outcome.err()
 }
 
-/// The first seed that detects the broken rule. `lengths` gives the milliseconds with faults, and the seeds to try.
+/// Returns the first run that detects the mutant `broken`. Each item of `lengths` has the duration of the faults in
+/// milliseconds, and the seeds to try with that duration.
 #[must_use]
 pub fn find(broken: Mutant, lengths: &[(u64, RangeInclusive<u64>)]) -> Option<Detection> {
     let runs = lengths

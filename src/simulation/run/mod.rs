@@ -1,12 +1,15 @@
-//! A run: a world is made from a seed, passes its phases, and must keep every promise.
+//! Drives simulated runs. A run builds a world (nodes, clients, an operator and their network) from a seed, and takes
+//! it through these phases. It fails as soon as a checker finds a violation.
 //!
 //! ```text
-//!   making ──> faults come ──> limping ──> settling ──> resting ──> report
-//!              (world::steps)  one stays   all work     nearly
-//!                              broken      must end     no writes
+//!   setup ──> random faults ──> degraded ──> settling ──> quiescence ──> report
+//!             (world::steps)    one fault    all work     an idle cluster
+//!                               persists     must end     writes almost nothing
 //! ```
 //!
-//! A run with a `disaster` has other phases after the faults. `scale`, `cores` and `upgrade` have no faults.
+//! `phases` calls the phases in this order. Only some runs have `degraded` and `quiescence`, or the additional
+//! scenarios `backups`, `older_disk` and `twin`. In a run that loses most of its nodes, `disaster` replaces all phases
+//! after the random faults. `scale`, `cores` and `upgrade` are separate runs without faults.
 
 mod backups;
 pub mod cores;

@@ -1,12 +1,20 @@
-//! One node gets an older copy of its disk back.
+//! Rolls the disk of one node back to an older copy, as restoring a VM snapshot would.
+//!
+//! After a rollback, the node's replicas may have forgotten votes and acknowledged entries. At startup, each replica
+//! asks the other members what they remember about it. If it has forgotten something, it becomes *fenced*, and does not
+//! vote until its leader readmits it.
 //!
 //! ```text
-//!   faults ── copy ── faults ── calm ── the copy is put back ── calm until it has asked all ── faults
+//!   faults ──> the disk is copied ──> faults ──> the faults end ──> the copy is restored
+//!     ──> no faults until the node's replicas have asked the other members ──> faults
 //! ```
 //!
-//! Only the others can tell a replica what it forgot. So they are well when the copy is put back, and stay so until
-//! they were asked. Otherwise a majority could forget, and an operator would have to decide. A replica that is
-//! newer than the copy may be lost altogether: the node reports that, and the operator replaces it.
+//! Only the other members can reveal what a replica has forgotten. So they must be healthy when the copy is restored,
+//! and stay healthy until they have been asked. Otherwise a majority could forget an entry, and the group would need an
+//! operator's decision.
+//!
+//! A replica that was created after the copy may be lost entirely. The node reports that, and the simulated operator
+//! replaces the replica.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome, FaultPlan};
 use crate::faults::schedule::FaultSchedule;
@@ -21,16 +29,17 @@ use margay_wire::admin::{Intent, ReplicaReplace};
 use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
-/// In this time members write down what they remember of each other.
+/// The time that members are given to write to disk what they remember about each other.
 const MEMORY_FLUSH_NS: u64 = 2_000 * MS;
-/// How long a calm world is given to reach a state.
+/// How long the cluster is given to reach an expected state when there are no faults.
 const TIMEOUT_NS: u64 = 10_000 * MS;
-/// The pause between two looks of the operator at the node.
+/// The pause between two checks of the node by the operator.
 const POLL_INTERVAL_NS: u64 = 500 * MS;
 
 impl World {
-    /// Plays the schedule above, with faults for `faulty_ns` in each part. Returns the number of replicas that were
-    /// fenced. Nothing is put back in a world that could not repair it.
+    /// Runs the scenario that the module header describes. The phases with faults after the copy and after the rollback
+    /// each last `faulty_ns`. Returns the number of replicas that were fenced. The rollback is skipped if the cluster
+    /// could not recover from it.
     pub(crate) fn put_older_disk_back(&mut self, faulty_ns: u64) -> Result<u64, String> {
         let slot = self.draw_node();
         if self.nodes.len() < 3 || self.nodes[slot].membership().is_none() {
@@ -89,19 +98,22 @@ impl World {
         replicas.any(|it| it.committed_configuration().is_only_voter(it.number()))
     }
 
-    /// A cluster of one or two founders may have groups in which nobody else remembers.
+    /// Returns whether every group has at least three voters. A cluster that was founded with one or two nodes may have
+    /// groups in which no other member remembers what a replica forgets.
     pub(super) fn have_all_three_voters(&self) -> bool {
         let mut replicas = self.nodes.iter().flat_map(Node::replicas);
         replicas.all(|view| view.replica.configuration().voters.len() >= 3)
     }
 
-    /// A replica whose machine has a mistake may stay behind for good. It could not stand in for one that forgets.
+    /// Returns whether every replica has reached its group's index in `commits`. A replica with a faulty state machine
+    /// may lag forever, and could then not make up for a replica that forgets entries.
     fn have_all_reached(&self, commits: &BTreeMap<GroupId, Index>) -> bool {
         let mut replicas = self.nodes.iter().flat_map(Node::replicas);
         replicas.all(|view| Some(&view.replica.commit_index()) >= commits.get(&view.group))
     }
 
-    /// Replaces what the node reports as lost, until it has asked all. Returns whether that was in time.
+    /// Lets the operator replace the replicas that the node reports as lost, until `has_asked_all` holds. `had` lists
+    /// the node's replicas before the rollback. Returns `false` on a timeout.
     fn replace_lost_replicas(
         &mut self,
         slot: NetworkSlot,
@@ -117,7 +129,8 @@ impl World {
                 return Ok(true);
             }
             if let Some((_, node)) = self.nodes[slot].membership() {
-                // A copy from just after a join lacks group 0, and so cannot say which replicas it has lost.
+                // A copy from just after the node joined has no replica of group 0 (the metadata group). Without it,
+                // the node cannot know which replicas it has lost.
                 let job = match self.replica(slot, GroupId::SYSTEM) {
                     Some(_) => Job::ReplaceLost(slot, node),
                     None => Job::Replace(ReplicaReplace {
@@ -134,7 +147,8 @@ impl World {
         Ok(false)
     }
 
-    /// Whether the node has these replicas again, or later ones, and each of them knows if it forgot something.
+    /// Returns whether the node again has the replicas in `had` or their replacements, and each of its replicas knows
+    /// whether it has forgotten something.
     fn has_asked_all(&self, slot: NetworkSlot, had: &BTreeMap<GroupId, ReplicaNumber>) -> bool {
         let node = &self.nodes[slot];
         let mut replicas = node.replicas().map(|view| view.replica);
@@ -147,7 +161,7 @@ impl World {
             && replicas.all(|it| it.is_recall_complete() || it.standing() == Standing::Fenced)
     }
 
-    /// Returns whether the state was reached in time.
+    /// Runs the world until `is_reached` holds, for at most `TIMEOUT_NS`. Returns whether it holds.
     pub(super) fn run_until(&mut self, is_reached: impl Fn(&Self) -> bool) -> Result<bool, String> {
         let end_ns = self.now_ns + TIMEOUT_NS;
         while !is_reached(self) && self.now_ns < end_ns {

@@ -1,4 +1,5 @@
-//! One run: a world from a seed, a phase with faults, and a phase in which all work must end correctly.
+//! Runs one seed from start to end. It builds the simulated world, injects faults, repairs them, and checks that all
+//! work then completes correctly. The run's *trials* (optional faults and checks) add further phases.
 
 use crate::checkers::histories::HistoryChecker;
 use crate::faults::trials::Trial;
@@ -17,48 +18,50 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 const MS: u64 = 1_000_000;
 
-/// The results of a run.
+/// The statistics of a run that passed.
 #[derive(Clone, Copy, Debug)]
 pub struct Report {
-    /// How many commands were done.
+    /// How many commands were applied and answered.
     pub commands: u64,
     /// How many queries were answered.
     pub queries: u64,
-    /// How many events reached applications.
+    /// How many events were delivered to the clients' applications.
     pub events: u64,
-    /// How many sessions were lost, not closed.
+    /// How many sessions expired or failed to open. Sessions that their client closed do not count.
     pub lost_sessions: u64,
-    /// What clients did at followers and with tokens, and how often their sessions were suspended.
+    /// Counters of reads at followers, of read tokens, and of suspended sessions.
     pub readings: ReadCounters,
     /// How many entries were committed.
     pub entries: u64,
-    /// How many of these entries are checkpoints.
+    /// How many of the committed entries are checkpoint entries.
     pub checkpoints: u64,
-    /// How many replicas got the state of another one. Those that were refilled more than once count as often.
+    /// How often a replica received the state of another replica.
     pub refills: u64,
-    /// How many of the committed entries are commands that may be kept.
+    /// How many of the committed entries are commands that a state machine may keep as part of its state.
     pub keeping_entries: u64,
-    /// How many bytes of kept entries the present processes have copied.
+    /// How many bytes of kept entries were copied in order to free log segments. Only the processes that run at the end
+    /// count.
     pub copied_bytes: u64,
-    /// How many replicas were found fenced after an older disk was put back, or a copy had acted for them.
+    /// How many replicas were fenced (excluded from quorums because they had forgotten votes or entries). This counts
+    /// the replicas of a node whose disk was rolled back, or for which a clone had acted.
     pub fences: u64,
     /// How many bits flipped in the network.
     pub flipped_bits: u64,
-    /// How many backups of several groups were of one moment.
+    /// How many backups of several groups had saved all their groups at the same moment.
     pub moments: u64,
     /// How many replicas dropped their state for lack of memory.
     pub unloads: u64,
-    /// How often a replica repacked its state.
+    /// How often a replica rebuilt its state in order to defragment its memory.
     pub repacks: u64,
-    /// How many changes of options were seen in force.
+    /// How many changes of a state machine's options the operator saw take effect.
     pub alterations: u64,
-    /// How often the term at an index fell.
+    /// How often the simulator made a follower replace an entry with an entry of a lower term.
     pub falls: u64,
     /// How often a group was recovered by force.
     pub recoveries: u64,
-    /// How many pairs of histories are forks.
+    /// How many pairs of log histories have forked, through separate forced recoveries of the same group.
     pub forks: u64,
-    /// How many replicas an operator has dropped.
+    /// How many replicas an operator dropped after the loss of a majority.
     pub drops: u64,
     /// The hash of the trace. Equal runs have equal fingerprints.
     pub fingerprint: u64,
@@ -66,10 +69,10 @@ pub struct Report {
     pub virtual_ms: u64,
 }
 
-/// Runs a seed to its end.
+/// Runs the simulation for the seed in `options`, and returns its statistics.
 ///
 /// # Errors
-/// The first promise that is broken, in words.
+/// Returns a description of the first violation that a checker finds.
 pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     if options.trials.has(Trial::Recovery) {
         let options = disaster::adapt_options(options);
@@ -100,7 +103,8 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     world.settle()?;
     if options.trials.has(Trial::Quiescence) {
         if options.trials.has(Trial::Holds) {
-            // A backup whose operator has died keeps its checkpoints, and so their segments, for this long.
+            // If the operator died during a backup, the nodes keep the backup's checkpoints, and therefore their log
+            // segments, until this timeout.
             world.advance_time(BACKUP_PIN_TIMEOUT_NS)?;
         }
         world.check_quiescence()?;
@@ -149,10 +153,10 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
     }
 }
 
-/// Runs a seed, and returns a panic as an error.
+/// Runs the simulation like `run`, but turns a panic into an error.
 ///
 /// # Errors
-/// The first promise that is broken, or the message of the panic.
+/// Returns a description of the first violation that a checker finds, or the message of the panic.
 pub fn run_caught(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     catch_unwind(AssertUnwindSafe(|| run(options, trace)))
         .unwrap_or_else(|panic| Err(format!("a panic: {}", panic_message(panic.as_ref()))))

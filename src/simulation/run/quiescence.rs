@@ -1,59 +1,68 @@
-//! Checks a cluster at rest. Clients keep their sessions but send no requests. The nodes must write almost nothing,
-//! and no log may grow.
+//! Checks that an idle cluster writes almost nothing, and that its logs do not grow. The clients keep their sessions
+//! open, but send no requests.
+//!
+//! The check measures how many bytes each node writes and stores, and compares them with allowances. Most allowances
+//! are multiples of the size of a log segment, or of the *large states*, which are the machine states that the run has
+//! padded on purpose. *Kept entries* are log entries that a machine retains as part of its state. They get an allowance
+//! of their own.
 
 use crate::node::node::Node;
 use crate::world::world::World;
 use margay_machine::LiveSet;
 
 const MS: u64 = 1_000_000;
-/// How long earlier work may still cause writes: checkpoints, segments, leaders that move home.
+/// How long earlier work may still cause writes, through checkpoints, new segments, or the return of leadership to the
+/// preferred leaders.
 const CALM_NS: u64 = 5_000 * MS;
-/// How long the rest is measured.
+/// How long the idle cluster is measured.
 const QUIESCENCE_NS: u64 = 10_000 * MS;
 
-/// A log gives spare segments back after ten quiet seconds, which begin anew with a checkpoint.
+/// How long the check waits for logs to free their spare segments. A log does that after ten quiet seconds, and a
+/// checkpoint restarts that period.
 const GIVE_BACK_NS: u64 = 15_000 * MS;
 
-/// Most bytes written per entry. An entry that refreshes or ends a session costs its batch and a witness, and each may
-/// be written alone.
+/// The maximum number of bytes written per entry. An entry that refreshes or ends a session may need two separate
+/// writes: its own batch, and a later record that confirms the batch as durable.
 const ENTRY_BYTES: u64 = 16 << 10;
-/// How many segments each shard may write at rest. This includes preparing them, and a small checkpoint.
+/// How many segments each shard may write while idle. This covers preallocating segments, and a small checkpoint.
 const SEGMENTS_WRITTEN: u64 = 4;
-/// How many times its size a large state may add to the writes at rest. It is written once more, into segments that
-/// are filled with zeros before, together with the entries around it.
+/// How much a large state may add to the writes while idle, in multiples of its size. The state may be written once
+/// more, together with the surrounding entries, into segments that are first filled with zeros.
 const STATES_WRITTEN: u64 = 4;
-/// How many segments each shard may keep: in use, spare and in reserve.
+/// How many segments each shard may keep, including spare and reserved segments.
 const SEGMENTS_KEPT: u64 = 10;
-/// How much room a large state may take, in multiples of its size: its checkpoint, and the entries that make the next
-/// one due.
+/// How much disk space a large state may take, in multiples of its size. This covers its checkpoint, and the entries
+/// that accumulate until the next checkpoint is due.
 const STATES_KEPT: u64 = 4;
-/// How much more it may take while the next one is written. Only one chunk fits into the smallest segments of the
-/// simulator, so half of each stays unused.
+/// The additional disk space for a large state while its next checkpoint is written, in multiples of its size. The
+/// smallest segments of the simulator fit only one chunk of a checkpoint, so half of each segment stays unused.
 const STATES_UNDER_WAY: u64 = 2;
-/// How many more segments a shard with kept entries may have, beyond twice their size: the cleaner's allowance, and the
-/// reserve for its copies.
+/// How many segments a shard with kept entries may use in addition to twice the size of those entries. They cover the
+/// garbage that the log cleaner tolerates, and the reserve for the entries that it copies.
 const SEGMENTS_FOR_KEEPING: u64 = 3;
-/// The room that a log with `reserves_checkpoints` keeps on purpose, in multiples of the states: nine eighths, in
-/// segments of which it counts on less than half.
+/// The disk space that a log with `reserves_checkpoints` reserves, in multiples of the size of the states. The log
+/// reserves nine eighths of that size, and assumes that less than half of each segment is usable.
 const STATES_RESERVED: u64 = 3;
-/// The same in segments of each shard: one from rounding up, and one for deletions.
+/// The additional segments that each shard reserves with `reserves_checkpoints`: one from rounding up, and one for
+/// deletions.
 const SEGMENTS_RESERVED: u64 = 2;
 
-/// What a node has written so far, and what it stores.
+/// How much a node has written so far, and how much it stores.
 #[derive(Clone, Copy, Debug)]
 struct DiskUsage {
     written_bytes: u64,
     used_bytes: u64,
     entries: u64,
-    /// The room that its kept entries may take. Copying them may also write that much.
+    /// The disk space that the node's kept entries may take. Copying them may also write this many bytes.
     keeping_bytes: u64,
 }
 
 impl World {
-    /// Lets a healed world rest, and measures what its nodes write and keep.
+    /// Lets the cluster idle, and checks how much each node writes and stores. Call this after all faults were
+    /// repaired.
     ///
     /// # Errors
-    /// A node that writes or keeps too much, or another broken promise.
+    /// Fails if a node writes or stores too much, or if a checker finds another violation.
     pub fn check_quiescence(&mut self) -> Result<(), String> {
         self.advance_time(CALM_NS)?;
         let before = self.measure();
@@ -62,7 +71,7 @@ impl World {
         let mut oversized = Vec::new();
         for (slot, (before, after)) in before.iter().zip(&after).enumerate() {
             let node = &self.nodes[slot];
-            // The process of a node that is gone has ended, and its disk stays as it was.
+            // A node that has left the cluster or was removed has no process, so its disk does not change.
             if !node.is_listening() && self.dismissed.contains(&node.incarnation) {
                 continue;
             }
@@ -86,13 +95,13 @@ impl World {
                 + STATES_KEPT * self.state_bytes()
                 + after.keeping_bytes;
             if after.used_bytes > kept_bytes && !self.agreement.may_keep_entries() {
-                // A segment that was just freed is there beside the spare that was made for it.
+                // Allow one more segment: a segment that was just freed may exist beside the spare that replaces it.
                 let under_way_bytes = segments_bytes + STATES_UNDER_WAY * self.state_bytes();
                 self.check_used_bytes(slot, kept_bytes + under_way_bytes)?;
                 oversized.push((slot, kept_bytes));
             }
         }
-        // The rest may have ended within a checkpoint. Its room must come back.
+        // The measurement may have ended in the middle of a checkpoint. The additional space must be freed later.
         if !oversized.is_empty() {
             self.advance_time(GIVE_BACK_NS)?;
         }
@@ -109,7 +118,7 @@ impl World {
         }
     }
 
-    /// The size of all padded states together, in bytes.
+    /// Returns the total size of the padding in all large states, in bytes.
     fn state_bytes(&self) -> u64 {
         let mistake_plans = self.agreement.mistake_plans.values();
         mistake_plans

@@ -1,4 +1,9 @@
-//! An operator who runs `margay recover`. The requests are those of the command, and its own code makes the decisions.
+//! Simulates an operator who runs `margay recover`, which forces groups to continue without their quorum.
+//!
+//! The operator sends the same requests as the real command, and uses the command's own `Decisions` to choose the logs
+//! that are kept. Each attempt has a *ballot*, a number that is higher than those of earlier attempts. Before the
+//! attempt changes a group, all reachable nodes must promise to reject lower ballots. Group 0, the metadata group, is
+//! recovered before the other groups.
 
 use crate::network::NetworkSlot;
 use crate::run::terminal::{PAUSE_NS, Terminal};
@@ -12,29 +17,30 @@ use margay_wire::admin::{
 };
 use std::collections::BTreeSet;
 
-/// How often a replica is told a step while it believes in its last leader, or does not lead yet.
+/// How often a step is repeated while the replica still believes in its last leader, or has not become the leader yet.
 const TRIES_MAX: u32 = 100;
-/// The power of a node fails within this time after a request, if it does.
+/// The maximum delay between a request and the power cut that is injected for it.
 const POWER_CUT_NS: u64 = 40_000_000;
-/// How long nodes take at most to create the groups that they learn of.
+/// The time that nodes are given to create the groups that they learn of from a recovered group 0.
 const CREATION_NS: u64 = 500_000_000;
 const DONE: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::Done);
 
-/// One operator.
+/// A simulated operator who runs `margay recover`.
 pub(crate) struct RecoveryOperator<'a> {
     pub(crate) terminal: Terminal<'a>,
     pub(crate) random: Random,
-    /// The nodes that it reaches. It takes all others for lost.
+    /// The nodes that the operator can reach. It declares all other nodes lost.
     pub(crate) reached: Vec<NetworkSlot>,
-    /// Whether it recovers group 0, too, and starts groups again of which nothing is left.
+    /// Whether the operator also recovers group 0, and restarts the groups that have no data left as empty groups.
     pub(crate) takes_all: bool,
-    /// The node whose logs it keeps, whatever that loses.
+    /// The node whose logs the operator keeps, even if that loses committed entries (`--keep`).
     pub(crate) keep: Option<NetworkSlot>,
-    /// Whether the command, or the node that it asks, may die at any step.
+    /// Whether the command may be killed, or a node may lose power, at any request that changes something.
     pub(crate) is_unlucky: bool,
 }
 
-/// Founders are numbered in the order of their places.
+/// Returns the id of the node in this network slot. In a run with a recovery, the founding nodes are numbered from 1 in
+/// the order of their slots.
 fn node_at(slot: NetworkSlot) -> NodeId {
     NodeId::new(u16::try_from(slot + 1).expect("few nodes"))
 }
@@ -44,9 +50,10 @@ pub(crate) fn slot_of(node: NodeId) -> NetworkSlot {
 }
 
 impl RecoveryOperator<'_> {
-    /// One run of `recover apply`, for all groups that are stuck. It may fail, and can be repeated.
+    /// Runs `margay recover apply` once, for all groups that cannot continue on their own. After a failure, the call
+    /// can be repeated.
     pub(crate) async fn apply(&mut self) -> Result<(), String> {
-        // A recovered group 0 may create groups.
+        // A recovered group 0 may create groups, which need a second pass.
         if self.run_pass().await? {
             self.terminal.pause(CREATION_NS).await;
             self.run_pass().await?;
@@ -54,7 +61,7 @@ impl RecoveryOperator<'_> {
         Ok(())
     }
 
-    /// Returns whether it has recovered group 0.
+    /// Recovers the groups that are stuck at the moment. Returns whether group 0 was among them.
     async fn run_pass(&mut self) -> Result<bool, String> {
         let (mut decisions, groups) = self.cluster_snapshot().await?;
         let system = self.find_survivors(&decisions, GroupId::SYSTEM, Ballot::default());
@@ -66,7 +73,7 @@ impl RecoveryOperator<'_> {
             let is_meant = self.takes_all || group != GroupId::SYSTEM && !replicas.is_empty();
             if is_meant && decisions.is_stuck(group, &replicas) {
                 match decisions.decide(group, replicas) {
-                    // It names the groups that this node can continue.
+                    // With `--keep`, the operator recovers only the groups that the named node can continue.
                     Err(_) if self.keep.is_some() => {}
                     decision => chosen.push((group, decision?)),
                 }
@@ -97,8 +104,9 @@ impl RecoveryOperator<'_> {
         Ok(has_system)
     }
 
-    /// The replicas of a group, or none if they were never filled. Who starts such groups again drops those first, as
-    /// the command advises.
+    /// Returns the surviving replicas of a group. Returns an empty list for a stuck group, other than group 0, whose
+    /// replicas are all new and never caught up. With `takes_all`, those replicas are dropped, as the real command
+    /// advises, so that the group can be restarted.
     async fn find_filled_replicas(
         &mut self,
         decisions: &Decisions,
@@ -118,7 +126,8 @@ impl RecoveryOperator<'_> {
         Ok(Vec::new())
     }
 
-    /// What the nodes that answer know, and all groups that they know or have.
+    /// Collects the state of the cluster from the nodes that answer. Also returns all groups that these nodes know of
+    /// or have a replica of.
     pub(crate) async fn cluster_snapshot(&self) -> Result<(Decisions, BTreeSet<GroupId>), String> {
         let (mut answers, mut groups) = (Vec::new(), BTreeSet::new());
         let status = StatusRequest {
@@ -144,7 +153,7 @@ impl RecoveryOperator<'_> {
         Ok((decisions, groups))
     }
 
-    /// The replicas of a group on the nodes that answer.
+    /// Returns the replicas of a group on the nodes that answered `cluster_snapshot`.
     pub(crate) async fn find_survivors(
         &self,
         decisions: &Decisions,
@@ -228,7 +237,8 @@ impl RecoveryOperator<'_> {
         (answer == DONE).then_some(()).ok_or(format!("{answer:?}"))
     }
 
-    /// Tells group 0 which nodes are given up, and what it may have forgotten.
+    /// Updates group 0 with what it may have forgotten: that the group ids up to `last` are taken, and the rows of its
+    /// node table. Also reports which nodes are given up.
     async fn conclude(&mut self, decisions: &Decisions, last: GroupId) -> Result<(), String> {
         let up: Vec<NetworkSlot> = decisions.up().map(slot_of).collect();
         let count_on = GroupsCountOn(decisions.cluster(), last);
@@ -241,7 +251,7 @@ impl RecoveryOperator<'_> {
         merged.map(drop).map_err(|refusal| format!("{refusal:?}"))
     }
 
-    /// `recover drop`.
+    /// Drops a replica, as `margay recover drop` does.
     pub(crate) async fn drop_replica(
         &mut self,
         run: Run,
@@ -259,7 +269,8 @@ impl RecoveryOperator<'_> {
             .await
     }
 
-    /// A request that changes something.
+    /// Sends a request that changes the cluster. With `is_unlucky`, it sometimes fails without sending, as if the
+    /// command were killed, and sometimes schedules a power cut on one of the `nodes`.
     async fn send_change<R: Request>(
         &mut self,
         nodes: &[NetworkSlot],

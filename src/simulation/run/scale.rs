@@ -1,11 +1,12 @@
-//! A large cluster without faults and clients, to count what grows with its nodes and groups.
+//! Simulates a large cluster without faults or clients, to count how traffic and metadata grow with the number of nodes
+//! and groups.
 //!
 //! ```text
-//!   five founders ──> the others join ──> keyspaces are created ──> rest ──> one node leaves
+//!   five nodes found the cluster ──> the others join ──> keyspaces are created ──> idle ──> one node leaves
 //! ```
 //!
-//! Time moves in steps of `STEP_NS`, so that each node takes many messages in one turn. A message then takes that
-//! long, and the times in the report say little about a real cluster. Each node has one shard.
+//! Time advances in steps of `STEP_NS`, so that each node handles many messages at once. Every message then takes a
+//! whole step, so the times in the report say little about a real cluster. Each node has one shard.
 
 use crate::disk::options::DiskOptions;
 use crate::faults::schedule::calm_network;
@@ -28,20 +29,22 @@ use std::fmt::Write;
 
 const MS: u64 = 1_000_000;
 const STEP_NS: u64 = 5 * MS;
-/// A check visits every replica, so each node has one only for one tick in this time.
+/// The checkers visit every replica of a node, which is slow. So they run only during one 10 ms tick in each period of
+/// this length.
 const CHECK_NS: u64 = 500 * MS;
 const FOUNDERS: usize = 5;
 /// How long each phase may take.
 const PHASE_NS: u64 = 120_000 * MS;
-/// In this time, idle groups quiesce.
+/// The time that idle groups are given to quiesce, which means that they stop sending their own heartbeats.
 const CALM_NS: u64 = 3_000 * MS;
-/// How long the rest is measured: a whole number of beats.
+/// How long the idle cluster is measured. This is a whole number of heartbeat intervals.
 const QUIESCENCE_NS: u64 = 3_000 * MS;
 
-/// Grows a cluster to this size, and returns what was counted, as lines of text.
+/// Grows a cluster to `size`, which is a number of nodes and a number of groups. Returns the counts of each phase as
+/// lines of text.
 ///
 /// # Errors
-/// A promise that is broken, or a phase that does not end.
+/// Fails if `size` has fewer than five nodes, if a checker finds a violation, or if a phase does not end in time.
 pub fn measure(seed: u64, size: (usize, u32), trace: &Trace) -> Result<String, String> {
     let (node_count, group_count) = size;
     if node_count < FOUNDERS {
@@ -69,7 +72,7 @@ fn make_blank(seed: u64, node_count: usize, trace: &Trace) -> World {
     let mut random = Random::new(seed);
     let make = |slot| {
         let mut node = Node::format(slot, random.next_number(), 1, DiskOptions::default());
-        // The size of a segment limits the groups of a shard.
+        // The segment size limits how many groups a shard can have.
         node.log_options.segment_bytes *= 2;
         node
     };
@@ -77,7 +80,8 @@ fn make_blank(seed: u64, node_count: usize, trace: &Trace) -> World {
     make_calm(nodes, FOUNDERS, 0, random, trace.clone())
 }
 
-/// A world without faults, whose first nodes form a cluster. It has places for so many clients.
+/// Builds a world without faults, in which the first `founder_count` nodes form a cluster. Network slots are reserved
+/// for `client_count` clients, which the caller adds.
 pub(super) fn make_calm(
     nodes: Vec<Node>,
     founder_count: usize,
@@ -93,11 +97,12 @@ pub(super) fn make_calm(
     world
 }
 
-/// The script of the run, and what it has counted.
+/// The state of the script that drives the run, with the report so far.
 struct ScaleRun<'a> {
     terminal: Terminal<'a>,
     report: String,
-    /// The counters at the end of the last phase.
+    /// The counters at the end of the previous phase: milliseconds, sends between nodes, their bytes, and the entries
+    /// of group 0 (the metadata group).
     before: [u64; 4],
 }
 
@@ -143,7 +148,8 @@ impl ScaleRun<'_> {
         self.terminal.wait_for(PHASE_NS, lack).await
     }
 
-    /// Changes the table of nodes. The founders vote in group 0, and the one that leads is asked first.
+    /// Requests a change of the cluster's node table. The request goes to the founding nodes, which are the voters of
+    /// group 0. Their leader is asked first.
     async fn change(&self, change: NodeChange) -> Result<NodeChanged, String> {
         let mut founders: Vec<NetworkSlot> = (0..FOUNDERS).collect();
         founders.sort_by_key(|slot| {
@@ -156,7 +162,7 @@ impl ScaleRun<'_> {
         answer.map_err(|refusal| format!("{request:?} is refused: {refusal:?}"))
     }
 
-    /// Admits one node after the other, and waits until all are active.
+    /// Adds the remaining nodes to the cluster one after another, and waits until all are active.
     async fn join_all(&self) -> Result<(), String> {
         let nodes = genesis_nodes(&self.terminal.world.borrow().nodes);
         for (slot, node) in nodes.into_iter().enumerate().skip(FOUNDERS) {
@@ -181,7 +187,8 @@ impl ScaleRun<'_> {
         Err("some nodes are still joining".to_owned())
     }
 
-    /// The last node hands over its replicas, and its process ends.
+    /// Makes the last node leave the cluster, and waits until it has handed over its replicas and its process has
+    /// exited.
     async fn leave(&self) -> Result<(), String> {
         let (slot, leaving) = {
             let world = &mut *self.terminal.world.borrow_mut();

@@ -1,4 +1,13 @@
-//! The end of a run: the world is healed, all work must end, and all answers must be right.
+//! Ends a run: repairs all faults, waits until all work has completed, and checks the answers that clients received.
+//!
+//! This is the simulator's liveness check. Without faults, pending requests must complete, replicas must catch up, and
+//! every group must accept one more command.
+//!
+//! Some runs have a state machine with a deliberate bug, its *mistake*, which no repair removes. Such a machine may
+//! stop, and the entries that it has not applied may then fill the node's log. A group that may be unable to serve for
+//! such a reason is *given up*, and is not required to make progress (see `is_given_up`).
+//!
+//! The *rules* of a group are the cluster version under which it runs. `Rules::FIRST` is the oldest version.
 
 use crate::checkers::kept_entries::absent_entry;
 use crate::checkers::replay::replay;
@@ -14,24 +23,24 @@ use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
-/// How long a healed world may take to complete all work.
+/// How long the cluster may take to complete all work after the faults were repaired.
 const HEALED_NS: u64 = 60_000 * MS;
-/// How long a world without other work is watched for a moment in which all replicas are level.
+/// How long `finish` waits, after all other work has ended, for a moment in which all replicas are fully caught up.
 const CONVERGENCE_NS: u64 = 2_000 * MS;
 
 impl World {
-    /// Heals the world, and checks the end of the run. All work must be completed, every group must take one more
-    /// command, and all answers must be right.
+    /// Repairs all faults, and runs the final checks. All pending work must complete, every group must accept one more
+    /// command, and all answers must be correct.
     ///
     /// # Errors
-    /// A promise that is broken, in words.
+    /// Returns a description of the first check that fails.
     pub fn settle(&mut self) -> Result<(), String> {
         self.heal();
         self.serve_all()?;
         self.check_answers()
     }
 
-    /// Completes all work under way, then requires one more command of every group.
+    /// Completes all pending work, and then checks that every group accepts one more command.
     pub(crate) fn serve_all(&mut self) -> Result<(), String> {
         for client in &mut self.clients {
             client.is_finishing = true;
@@ -40,9 +49,11 @@ impl World {
         self.require_command_in_each_group()
     }
 
-    /// Runs until no work is under way, for at most `HEALED_NS`. Open sessions cause entries for ever, and followers
-    /// learn of each commit late, so all groups may never be level at once. Then each replica must apply what was
-    /// committed `CONVERGENCE_NS` after all other work had ended.
+    /// Runs the world until no work is pending, and fails if that takes longer than `HEALED_NS`.
+    ///
+    /// Open sessions keep producing entries, and followers learn of each commit with a delay. So there may never be a
+    /// moment in which all replicas are fully caught up. If no such moment comes within `CONVERGENCE_NS` after all
+    /// other work has ended, the replicas only have to apply the entries that were committed by then.
     fn finish(&mut self) -> Result<(), String> {
         let end_ns = self.now_ns + HEALED_NS;
         let (mut done_ns, mut due) = (None, BTreeMap::new());
@@ -68,8 +79,9 @@ impl World {
         }
     }
 
-    /// A new replica cannot take a state if its machine cannot be made, or cannot read it. And it gets none if the
-    /// only two others disagree.
+    /// Cancels the operator's jobs that would wait forever for a new replica. A new replica cannot install a state if
+    /// its machine panics when it is created or restored, or cannot decode the state. It also receives no state if the
+    /// only two other replicas disagree with each other.
     fn give_up_replacing(&mut self) {
         use Mistake::{New, Restore, Unreadable};
         for (group, mistake_plan) in &self.agreement.mistake_plans {
@@ -80,7 +92,8 @@ impl World {
         }
     }
 
-    /// Every group must take one more command, including the idle ones. Groups that are given up are left out.
+    /// Checks that every group accepts one more command, including the groups that no client has used so far. Groups
+    /// that are given up are skipped.
     fn require_command_in_each_group(&mut self) -> Result<(), String> {
         let all = self.offered.iter().chain(&self.idle);
         let all: Vec<OfferedGroup> = all
@@ -106,8 +119,8 @@ impl World {
         }
     }
 
-    /// The work that is still under way in a healed world, in words. Replicas must have applied what is `due`; without
-    /// that, all that is committed.
+    /// Returns a description of each piece of work that is still pending. `due` gives the index that a group's replicas
+    /// must have applied. If `due` returns `None`, they must have applied all committed entries.
     fn unfinished(&self, due: impl Fn(GroupId) -> Option<Index>) -> Vec<String> {
         let is_given_up = |group| self.is_given_up(group);
         let clients = self.clients.iter();
@@ -118,7 +131,8 @@ impl World {
                 self.operator.unfinished_jobs()
             ));
         }
-        // A node that misses messages from another may lead groups, and not learn that their rules were raised.
+        // Two nodes are degraded during a one-way cut. The node that misses messages may lead groups, and never learn
+        // that their rules were raised.
         let hears_all = self.degraded.len() < 2;
         let groups = self.agreement.groups.iter();
         for (group, observed) in groups.filter(|(group, _)| !self.is_given_up(**group)) {
@@ -174,7 +188,7 @@ impl World {
         }
         let differing = self.agreement.groups.keys();
         left.extend(differing.filter_map(|group| self.unstopped_divergence(*group)));
-        // The likely cause, if there is work left.
+        // If work is left, also report logs that are short of space, which are the likely cause.
         if !left.is_empty() {
             let full = (0..self.nodes.len()).filter(|slot| self.nodes[*slot].is_short_of_space());
             left.extend(full.map(|slot| format!("a log of node {slot} is short of room")));
@@ -182,7 +196,8 @@ impl World {
         left
     }
 
-    /// Reports a session that is suspended, or does not read where its strategy wants, though nothing is broken.
+    /// Describes the problem if a session is still suspended, or does not read at the node that its strategy asks for.
+    /// A client suspends a session when the group has not confirmed the session for too long.
     fn unsettled(&self, client: &Client, session: &ClientSession) -> Option<String> {
         let (group, id) = (session.group, session.id.filter(|_| session.is_renewed())?);
         if self.is_given_up(group) {
@@ -214,7 +229,8 @@ impl World {
             .then(|| format!("session {group}.{id} reads at {at:?}, not at one of {wanted:?}"))
     }
 
-    /// Timers that have not fired, and events that the application of an open session has not got.
+    /// Describes the open sessions whose application has not received all their events yet, or whose group still has a
+    /// timer to fire.
     fn events_under_way(&self) -> impl Iterator<Item = String> {
         let sessions = self.clients.iter().flat_map(Client::listeners);
         sessions
@@ -234,8 +250,11 @@ impl World {
             })
     }
 
-    /// Reports a replica that differs from the others and was not stopped. Under the first rules, nobody compares
-    /// replicas. And a difference is reported only once, so the report may be lost where peers use datagrams.
+    /// Describes the problem if a replica's results differ from those of the other replicas, but its machine was not
+    /// stopped.
+    ///
+    /// That is tolerated on a degraded node, and under the first rules, which do not compare replicas. It is also
+    /// tolerated if nodes exchange datagrams, because a difference is reported only once, and that report may be lost.
     fn unstopped_divergence(&self, group: GroupId) -> Option<String> {
         let slot = self.diverging_node(group)?;
         let is_left_alone = self.degraded.contains(&slot)
@@ -249,10 +268,11 @@ impl World {
             .then(|| format!("group {group} differs on node {slot}, and serves on there"))
     }
 
-    /// Compares all answers with the committed logs.
+    /// Replays the committed log of each group, and compares the results with the answers that clients received. Groups
+    /// with a machine that is planned to diverge are skipped.
     ///
     /// # Errors
-    /// A promise that is broken, in words.
+    /// Returns a description of the first mismatch.
     pub fn check_answers(&self) -> Result<(), String> {
         let none = GroupHistory::default();
         for (group, kind) in self.offered.iter().chain(&self.idle) {
@@ -268,19 +288,25 @@ impl World {
         Ok(())
     }
 
-    /// Whether the run expects nothing of this group: all its machines may stop, or they stopped because nobody could
-    /// tell which of them is right.
+    /// Returns whether the run expects no progress from this group, because of a faulty state machine. That is the case
+    /// if:
+    ///
+    /// * the machines of all its replicas may stop;
+    /// * too few of its voters are certain to work, or its leader may be stuck with a full log; or
+    /// * one machine diverges, and a correct machine has stopped because the replicas could not tell which result is
+    ///   right.
     fn is_given_up(&self, group: GroupId) -> bool {
         let mistake_plan = self.agreement.mistake_plans.get(&group);
         let may_all_stop = mistake_plan.is_some_and(|mistake_plan| {
             (0..self.nodes.len()).all(|slot| mistake_plan.may_stop(slot))
         });
-        // Of the others, some may be broken for good, or have a full log.
+        // Even if some machines keep working, too many voters may be broken permanently or have a full log.
         let members = self.slots_of(group, Configuration::is_voter);
         let has_full = members.iter().any(|slot| self.is_full_for_good(*slot));
         let may_serve = |slot: &&NetworkSlot| {
             let may_stop = mistake_plan.is_some_and(|mistake_plan| mistake_plan.may_stop(**slot));
-            // One that has forgotten votes again only after the others have committed without it.
+            // A replica that has forgotten entries is fenced: it cannot vote until the other voters have committed
+            // without it. A voter with a full log may prevent that.
             let stays_fenced = has_full
                 && self
                     .replica(**slot, group)
@@ -292,7 +318,7 @@ impl World {
         };
         let is_short = self.agreement.may_keep_entries()
             && members.iter().filter(may_serve).count() <= members.len() / 2;
-        // Under the first rules, a leader does not give up its role to a member that has room.
+        // Under the first rules, a leader with a full log does not hand over to a member that has free space.
         let is_led_by_full = self.rules_plan.eventual() == Rules::FIRST && has_full;
         may_all_stop
             || is_short
@@ -306,31 +332,33 @@ impl World {
             })
     }
 
-    /// Whether entries that a stopped machine has not applied may have filled a log here.
+    /// Returns whether a log of this node may stay full forever, because it holds entries that a stopped machine has
+    /// not applied.
     fn is_full_for_good(&self, slot: NetworkSlot) -> bool {
         self.agreement.may_keep_entries() && self.nodes[slot].is_short_of_space()
     }
 
-    /// The node on which the machine of this group computes other results, if there is one.
+    /// Returns the node on which this group's machine is planned to compute different results, if there is one.
     fn diverging_node(&self, group: GroupId) -> Option<NetworkSlot> {
         let mistake_plan = self.agreement.mistake_plans.get(&group)?;
         let mut slots = 0..self.nodes.len();
         slots.find(|slot| mistake_plan.is_at(Mistake::Differs, *slot))
     }
 
-    /// The places of a group's members.
+    /// Returns the network slots of the nodes that have a member of this group.
     fn member_slots(&self, group: GroupId) -> Vec<NetworkSlot> {
         self.slots_of(group, |_, _| true)
     }
 
-    /// The places of some members, according to the replica that has committed most. Others may have been removed.
+    /// Returns the network slots of the group's members that `is_meant` selects. The configuration is taken from the
+    /// replica with the highest commit index, because other replicas may have been removed from the group.
     fn slots_of(
         &self,
         group: GroupId,
         is_meant: fn(&Configuration, ReplicaNumber) -> bool,
     ) -> Vec<NetworkSlot> {
         let slots = 0..self.nodes.len();
-        // A node that is cut off does not learn that a group was deleted.
+        // Skip degraded nodes: a node that is cut off does not learn that a group was deleted.
         let informed = slots.clone().filter(|it| !self.degraded.contains(it));
         let views = informed.filter_map(|slot| self.replica(slot, group));
         let Some(view) = views.max_by_key(|it| it.replica.commit_index()) else {

@@ -1,6 +1,7 @@
-//! Builds the world of a seed: nodes, clients, keyspaces, and the faults to come.
+//! Builds the simulated world for a seed: its nodes, clients and keyspaces, and the schedule of its faults.
 //!
-//! Everything is drawn in a fixed order, so that the seed alone decides it.
+//! All random values are drawn in a fixed order, so that the same seed and options always give the same world. The
+//! options include the run's *trials*, which are optional faults and checks.
 
 use crate::checkers::histories::HistoryChecker;
 use crate::disk::options::DiskOptions;
@@ -29,16 +30,17 @@ const MS: u64 = 1_000_000;
 
 /// The name of the cluster.
 const NAME: &str = "simulated";
-/// Mean pause between two bits that flip.
+/// The mean interval between two bit flips on disks.
 const FLIP_NS: u64 = 1_500 * MS;
-/// Mean pause between two shortages of memory.
+/// The mean interval between two memory shortages, and between two periods of memory fragmentation.
 const SHORTAGE_NS: u64 = 1_200 * MS;
-/// Largest filler of a command, if segments must fill up during a run.
+/// The maximum padding of a command in runs whose log segments must fill up.
 const LARGE_FILLER_BYTES: u64 = 16_000;
-/// The other shards of a node with 32 cores.
+/// The number of busy shards with which `Trial::BusyShards` makes background work compete. These are the other shards
+/// of a node with 32 cores.
 const BUSY_SHARDS: u32 = 31;
 
-/// Gives the nodes the settings that the trials ask for.
+/// Applies the node settings that the trials require.
 fn configure(nodes: &mut [Node], options: &RunOptions) {
     let mut random = Random::new(options.seed ^ 0x7061_6365);
     for node in nodes {
@@ -115,7 +117,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     world
 }
 
-/// Plans what depends on the rules and the trials.
+/// Schedules the operator's jobs that depend on the trials and on the rules (the cluster version).
 fn plan_changes(
     operator: &mut Operator,
     options: &RunOptions,
@@ -169,7 +171,8 @@ pub(crate) fn genesis_of(nodes: &[Node]) -> Genesis {
     Genesis::new(NAME.to_owned(), genesis_nodes(nodes)).expect("legal names")
 }
 
-/// Operators who recover name nodes by their numbers, so there these follow the places.
+/// Builds the genesis (the initial configuration of the cluster). In a run with a forced recovery, node ids follow the
+/// order of the network slots, because the recovering operators name nodes by id.
 fn first_genesis(nodes: &[Node], options: &RunOptions, rules_plan: RulesPlan) -> Genesis {
     let rules = rules_plan.initial();
     match options.trials.has(Trial::Recovery) {
@@ -196,7 +199,7 @@ fn make_nodes(random: &mut Random, count: usize, shard_count: Option<u16>) -> Ve
     (0..count).map(make).collect()
 }
 
-/// Draws how many shards a node has. The nodes of a cluster may differ in this.
+/// Draws the number of shards for one node. The nodes of a cluster may have different numbers of shards.
 fn draw_shard_count(random: &mut Random) -> u16 {
     match random.below(4) {
         0 => 2,
@@ -205,7 +208,7 @@ fn draw_shard_count(random: &mut Random) -> u16 {
     }
 }
 
-/// Makes the clients. Their places follow those of the nodes.
+/// Creates the clients. Their network slots follow those of the nodes.
 pub(crate) fn make_clients(
     random: &mut Random,
     workload: WorkloadOptions,
@@ -219,7 +222,8 @@ pub(crate) fn make_clients(
     (0..workload.client_count).map(make).collect()
 }
 
-/// In a storm, clients have many sessions, and close them soon.
+/// Draws the sizes and rates of the clients' workload. With `is_storm`, clients may have many more sessions, and close
+/// them much sooner.
 pub(crate) fn draw_workload(random: &mut Random, is_storm: bool) -> WorkloadOptions {
     let (sessions_max, closes_max) = if is_storm { (12, 400) } else { (4, 20) };
     let think_ns_min = between(random, MS, 20 * MS);

@@ -1,7 +1,10 @@
-//! Operators whose next request depends on several answers. Each is an `async` function that shares the world.
+//! Runs operator scripts, which are `async` functions that send admin requests to the simulated cluster.
+//!
+//! A script suits an operator whose next request depends on several earlier answers. Scripts need no async runtime.
+//! `run_script` polls the script, and advances the simulated world by one step whenever the script has to wait:
 //!
 //! ```text
-//!   play   the script goes on until it waits ──> the world makes a step ──> the script goes on ..
+//!   the script runs until it waits ──> the world makes a step ──> the script continues ──> ...
 //! ```
 
 use crate::network::{CloseMode, ConnectionNumber, NetworkSlot, Packet, Transport};
@@ -17,12 +20,12 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 const MS: u64 = 1_000_000;
-/// How long a request may take, with all its repeats.
+/// How long a request may take, including all its retries.
 const TIMEOUT_NS: u64 = 3_000 * MS;
-/// The pause before a request is repeated that was refused for a cause that passes.
+/// The pause before a request is retried after a transient refusal, and between two checks of `wait_for`.
 pub(crate) const PAUSE_NS: u64 = 30 * MS;
 
-/// Runs a script to its end, and lets the world make a `step` whenever the script waits.
+/// Runs a script to its end. Calls `step` to advance the world whenever the script waits.
 pub(crate) fn run_script<T>(
     world: &RefCell<World>,
     script: impl Future<Output = Result<T, String>>,
@@ -40,7 +43,7 @@ pub(crate) fn run_script<T>(
     }
 }
 
-/// Runs two scripts at once.
+/// Runs two scripts concurrently, until both have finished.
 pub(crate) async fn both(one: impl Future<Output = ()>, other: impl Future<Output = ()>) {
     let (mut one, mut other, mut done) = (pin!(one), pin!(other), [false; 2]);
     poll_fn(|context| {
@@ -54,22 +57,22 @@ pub(crate) async fn both(one: impl Future<Output = ()>, other: impl Future<Outpu
     .await;
 }
 
-/// The place in the network at which an operator types.
+/// The endpoint in the simulated network from which a script sends its requests.
 #[derive(Clone, Copy)]
 pub(crate) struct Terminal<'a> {
     pub(crate) world: &'a RefCell<World>,
     pub(crate) slot: NetworkSlot,
 }
 
-/// Why a request has no answer.
+/// The reason why a request has no result.
 enum RequestFailure {
-    /// It was refused for a cause that passes.
+    /// The node refused the request for a transient reason.
     NotYet,
     Failed(String),
 }
 
 impl<'a> Terminal<'a> {
-    /// Their places follow that of the operator with the errands.
+    /// Creates the terminal with this number. The network slots of terminals follow the slot of `World::operator`.
     pub(crate) fn new(world: &'a RefCell<World>, number: usize) -> Self {
         let slot = world.borrow().operator.slot() + 1 + number;
         Self { world, slot }
@@ -84,7 +87,7 @@ impl<'a> Terminal<'a> {
         self.world.borrow().trace.note(self.now_ns(), &line);
     }
 
-    /// Waits until something is found, but no longer than until `end_ns`.
+    /// Waits until `probe` returns a value. Returns `None` if that has not happened by `end_ns`.
     async fn find<T>(
         self,
         end_ns: u64,
@@ -104,7 +107,8 @@ impl<'a> Terminal<'a> {
         self.find(self.now_ns() + time_ns, |_| None::<()>).await;
     }
 
-    /// Waits for at most `time_ns` until the world lacks nothing.
+    /// Waits until `lacks`, which describes what is still missing, returns `None`. Fails with the last description
+    /// after `time_ns`.
     pub(crate) async fn wait_for(
         self,
         time_ns: u64,
@@ -121,7 +125,8 @@ impl<'a> Terminal<'a> {
         }
     }
 
-    /// Asks these nodes in turn, for as long as they refuse for a cause that passes.
+    /// Sends a request to the first of `nodes`, and returns the decoded answer. After a transient refusal, it tries the
+    /// next node, in a cycle, until `TIMEOUT_NS` has passed. Any other failure ends the call.
     pub(crate) async fn ask<R: Request>(
         self,
         nodes: &[NetworkSlot],
@@ -131,7 +136,7 @@ impl<'a> Terminal<'a> {
         read_answer::<R>(&output).map_err(|error| error.to_string())
     }
 
-    /// The same, for the encoded answer.
+    /// Sends a request like `ask`, but returns the answer without decoding it.
     pub(crate) async fn ask_for_bytes<R: Request>(
         self,
         nodes: &[NetworkSlot],

@@ -1,14 +1,19 @@
-//! A copy of a node's disk runs beside the node.
+//! Starts a *twin*, which is a second process on a copy of a node's disk, as cloning a VM would.
+//!
+//! The cluster must refuse the twin while the original node runs. When the original is paused, the twin can take its
+//! place and acknowledge entries. The original lacks those entries when it resumes, so its replicas must become
+//! *fenced*: they must stop voting until their leaders readmit them.
 //!
 //! ```text
-//!   calm ── the copy starts, and is refused ── the node is paused: the copy takes its place ── the copy ends
-//!        ── the node goes on, is told what the copy has promised, and catches up ── faults
+//!   the faults end ──> the twin starts, and is refused ──> the node is paused, and the twin takes its place
+//!     ──> the twin is killed ──> the node resumes, is fenced, and catches up ──> faults
 //! ```
 //!
-//! At every other place, the copy has the life of the node, and never runs beside it. To the others, the node then goes
-//! back to a snapshot of its memory and its disk.
+//! If the node has an even network slot, the twin also inherits the node's boot id, and never runs beside the node. To
+//! the other nodes, it then looks as if the node were reverted to a snapshot of both its memory and its disk.
 //!
-//! The world is calm meanwhile: two copies that no node sees together may split a group.
+//! No other faults are injected meanwhile. If no node saw both processes at once, they could make a group's log
+//! diverge.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome, FaultPlan};
 use crate::disk::options::DiskOptions;
@@ -25,23 +30,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const MS: u64 = 1_000_000;
 
-/// The pause between two turns of the copy.
+/// The pause between two turns (iterations of the event loop) of the twin.
 const TURN_NS: u64 = 2 * MS;
 
-/// The pause between two dials of the copy.
+/// The pause between two attempts of the twin to connect to its peers.
 const REDIAL_NS: u64 = 100 * MS;
 
-/// How long the copy runs beside the node, and how long in its place.
+/// How long the twin runs beside the original node.
 const BESIDE_NS: u64 = 1_000 * MS;
+/// How long the twin runs in place of the paused node.
 const INSTEAD_NS: u64 = 3_000 * MS;
 
-/// How long the members may take to tell the node what the copy has promised.
+/// How long the resumed node may take to learn from the other members what the twin has acknowledged.
 const FENCE_TIMEOUT_NS: u64 = 2_000 * MS;
 
-/// The copy's place in the network lies so far behind that of the operator.
+/// The twin's network slot is the operator's slot plus this number.
 const SLOTS_AFTER_OPERATOR: NetworkSlot = 64;
 
-/// The process on the copy. No checker looks into it.
+/// The process that runs on the copied disk. The checkers do not inspect its state.
 struct Twin {
     node: Node,
     connections: BTreeSet<ConnectionNumber>,
@@ -49,7 +55,8 @@ struct Twin {
 }
 
 impl World {
-    /// Plays the schedule above. Returns the number of the node's replicas that were fenced.
+    /// Runs the scenario that the module header describes. Returns the number of the node's replicas that had to be
+    /// fenced, and were.
     pub(crate) fn run_twin(&mut self, faulty_ns: u64) -> Result<u64, String> {
         let slot = self.draw_node();
         let faults = std::mem::replace(&mut self.schedule, FaultSchedule::none());
@@ -63,7 +70,8 @@ impl World {
                 .all(|it| is_linked(it) && it.shards().all(Shard::can_repair))
         };
         let is_calm = self.run_until(|it| it.are_all_healthy() && has_links(it))?;
-        // Datagrams could lose the one reminder, and all beats of an election timeout.
+        // When the node reconnects, each member sends it a single reminder of what it has acknowledged. With datagrams,
+        // that reminder could be lost, and so could all heartbeats for an election timeout.
         if !is_calm || self.peer_transport != Transport::Stream || !self.have_all_three_voters() {
             return Ok(0);
         }
@@ -93,8 +101,9 @@ impl World {
         Ok(fenced)
     }
 
-    /// Resets the connections that have ended during a pause. Their last bytes could give the node what the copy has
-    /// promised, and then it would rightly keep its standing.
+    /// Discards the unread bytes of the connections that ended while the node was paused, as a connection reset would.
+    /// These bytes could contain the entries that the twin has acknowledged. The node would then lack nothing, and
+    /// would correctly not be fenced.
     fn drop_unread_bytes(&mut self, slot: NetworkSlot) {
         let held = &mut self.held[slot];
         let ends = held
@@ -106,7 +115,8 @@ impl World {
         });
     }
 
-    /// Demands that these replicas of a node lose their standing.
+    /// Runs the world until none of the node's replicas of these `groups` is intact any more. Returns the number of
+    /// groups, or fails after `FENCE_TIMEOUT_NS`.
     fn require_fences(
         &mut self,
         slot: NetworkSlot,
@@ -161,7 +171,7 @@ impl Twin {
         }
     }
 
-    /// The groups whose leaders have counted the copy for committed entries that the paused node lacks.
+    /// Returns the groups in which the twin, as a voter, has acknowledged committed entries that the paused node lacks.
     fn promised_beyond(&self, world: &World, slot: NetworkSlot) -> BTreeSet<GroupId> {
         let intact = self
             .node
@@ -229,7 +239,7 @@ impl Twin {
         }
     }
 
-    /// Nobody has its address, so it dials all its peers.
+    /// Connects the twin to all its peers. No other node has the twin's address, so the twin must always dial.
     fn dial(&mut self, world: &mut World) {
         if world.now_ns < self.next_dial_ns {
             return;

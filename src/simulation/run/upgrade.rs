@@ -1,4 +1,8 @@
-//! An operator polls a node while its versions are raised, as `margay upgrade finalize` does.
+//! Checks that a node does not report an upgrade as complete too early.
+//!
+//! An upgrade raises the *rules* (the cluster version) of each group. This run polls a node with several shards during
+//! the upgrade, as `margay upgrade finalize` does. As soon as the node reports that no group is behind, the run counts
+//! the replicas that still have older rules.
 
 use crate::plan::options::RunOptions;
 use crate::plan::rules_plan::RulesPlan;
@@ -9,14 +13,16 @@ use margay_types::Rules;
 use margay_wire::admin::UpgradeRequest;
 use std::cell::RefCell;
 
-/// The raise must be complete by this time.
+/// The virtual time by which the upgrade must be complete.
 const END_NS: u64 = 20_000_000_000;
 
-/// The number of replicas that still have older rules when a node first reports that none is behind. `None` if the
-/// cluster of this seed has the newest rules, or a raise of its own.
+/// Upgrades the cluster of this seed. Returns how many replicas still have older rules (an older cluster version) when
+/// the node first reports that no group is behind. The correct number is 0.
+///
+/// Returns `None` if the seed's cluster starts with the newest rules, or already plans an upgrade of its own.
 ///
 /// # Errors
-/// If the run breaks a promise, or the raise does not end.
+/// Fails if a checker finds a violation, if a request fails, or if the upgrade does not finish in time.
 pub fn behind_when_done(seed: u64) -> Result<Option<usize>, String> {
     let options = RunOptions {
         node_count: Some(1),

@@ -1,5 +1,7 @@
-//! A simulated client. It runs the protocol of real clients, on virtual connections and in virtual time. The
-//! application above the protocol remembers what it asked, and checks every answer.
+//! A simulated client. It runs the same `Protocol` as real clients, but on virtual connections and in virtual time.
+//!
+//! On top of the protocol, a random application opens sessions, submits commands and sends queries. The application
+//! remembers its requests, checks each answer, and records the answers in the `History` that all clients share.
 
 use crate::network::{
     CloseMode, ConnectionNumber, Network, NetworkSlot, Packet, Transport, between,
@@ -20,25 +22,26 @@ use margay_client::{Options, Protocol, ReadFrom, SessionKey, Strategy};
 use margay_types::{ClientId, GroupId, Index, Random, SequenceNumber, SessionId};
 use std::collections::BTreeMap;
 
-/// A group that clients may use, and its machine.
+/// A group that clients may use, with the kind of its state machine.
 pub type OfferedGroup = (GroupId, MachineKind);
 
-/// Most queries that a client asks at once.
+/// The maximum number of queries that a client draws in one action.
 const QUERIES_AT_ONCE_MAX: u64 = 3;
 
-/// A client: the real protocol, and the application that uses it.
+/// A simulated client: the real client protocol, and the application that uses it.
 pub struct Client {
-    /// Whether its hellos name a shard. Simpler clients name none, so the node has to pass their frames on.
+    /// Whether the client's hello (the first message on a connection) names a shard. Simpler clients name none, so the
+    /// node has to forward their frames to the right shard.
     names_shards: bool,
-    /// Its place in the network.
+    /// The client's slot in the simulated network.
     pub slot: NetworkSlot,
     protocol: Protocol,
-    /// The protocol knows no other time.
+    /// The client's own clock, which may drift. The protocol sees only this clock.
     clock: DriftingClock,
     node_count: usize,
-    /// The nodes that seem to be of an older version, as during an upgrade.
+    /// The nodes whose hellos are rewritten, so that they appear to run an older release, as during an upgrade.
     older: Vec<NetworkSlot>,
-    /// The connections to them whose hello is not whole yet.
+    /// The bytes received so far on each connection to an `older` node whose hello is still incomplete.
     partial_hellos: BTreeMap<ConnectionNumber, Vec<u8>>,
     options: WorkloadOptions,
     random: Random,
@@ -49,14 +52,15 @@ pub struct Client {
     queries: QueryTracker,
     next_action_ns: u64,
     next_number: u64,
-    /// Set at the end of a run: the client starts nothing new, and completes what is under way.
+    /// Whether the client starts no new work on its own, and only completes its pending requests. This is set at the
+    /// end of a run.
     pub is_finishing: bool,
-    /// The client is not driven before this time, because its process is stopped.
+    /// The virtual time until which the client's process is stopped. `drive` does nothing before then.
     pub paused_until_ns: u64,
 }
 
 impl Client {
-    /// A client that knows the cluster by these addresses.
+    /// Creates a client that knows the cluster by the addresses in `endpoints`. `seed` determines its random behaviour.
     #[must_use]
     pub fn new(
         slot: NetworkSlot,
@@ -109,7 +113,8 @@ impl Client {
         }
     }
 
-    /// Makes it a client with one plain session in each group, which submits only by [`Self::submit_last`].
+    /// Opens one session with the default strategy in each group, and switches off the client's random actions. The
+    /// client then submits commands only through [`Self::submit_last`].
     pub(crate) fn with_steady_sessions(
         mut self,
         offered: &[OfferedGroup],
@@ -124,7 +129,7 @@ impl Client {
         self
     }
 
-    /// When it must be driven next, in virtual time.
+    /// Returns the virtual time at which `drive` must be called next.
     #[must_use]
     pub fn next_event_ns(&self) -> u64 {
         let action_ns = if self.is_finishing {
@@ -137,7 +142,7 @@ impl Client {
             .max(self.paused_until_ns)
     }
 
-    /// Takes in what arrived on a connection.
+    /// Handles a packet that arrived on one of the client's connections.
     pub fn on_arrival(&mut self, now_ns: u64, number: ConnectionNumber, parcel: &Packet) {
         let Some(connection) = self.sockets.get(&number).copied() else {
             return;
@@ -165,10 +170,11 @@ impl Client {
         }
     }
 
-    /// Drives the protocol and the application. Returns the connections that were dialed.
+    /// Runs the protocol and the application, and sends their output. Returns the connections that the client has
+    /// opened, each with the slot of the node that it dialed.
     ///
     /// # Errors
-    /// An answer breaks a promise.
+    /// Fails if an answer violates one of Margay's guarantees.
     pub fn drive(
         &mut self,
         now_ns: u64,
@@ -248,7 +254,8 @@ impl Client {
         if offered.is_empty() {
             return;
         }
-        // Kept entries matter where segments fill up, so each such group gets one more session.
+        // Some machines keep log entries as part of their state. That is only exercised when log segments fill up, so
+        // each group with such a machine gets an additional session.
         let keepers = || offered.iter().filter(|it| it.1.keeper().is_some());
         if let Some(unused) = keepers().find(|it| self.sessions.iter().all(|own| own.group != it.0))
         {
@@ -256,7 +263,8 @@ impl Client {
         }
         if self.sessions.len() < self.options.sessions_per_client + keepers().count() {
             let choice = self.random.below(offered.len() as u64);
-            // Events matter where sessions meet.
+            // Prefer the group that publishes events, because events are best tested with several sessions in one
+            // group.
             let publisher = offered
                 .iter()
                 .find(|it| it.1 == MachineKind::Publisher && self.random.chance(1, 2));
@@ -339,7 +347,7 @@ impl Client {
         }
     }
 
-    /// Opens one more session. In a healed world, [`Self::submit_last`] submits its commands.
+    /// Opens one more session. At the end of a run, [`Self::submit_last`] is used to submit a command in it.
     pub fn open_one(&mut self, offered: OfferedGroup) {
         let strategy = draw_strategy(&mut self.random, self.node_count);
         let key = self.protocol.open_session_as(offered.0, strategy);
@@ -459,17 +467,18 @@ impl Client {
         history.on_command(session.group, (index, submitted.floor), done)
     }
 
-    /// Whether it takes some nodes for older ones, at which no session can read.
+    /// Returns whether some nodes appear to this client to run an older release. Sessions cannot read at followers on
+    /// such nodes.
     pub(crate) const fn meets_older_nodes(&self) -> bool {
         !self.older.is_empty()
     }
 
-    /// Its sessions, open or not.
+    /// Returns the client's sessions, including those that are not open yet.
     pub(crate) fn sessions(&self) -> &[ClientSession] {
         &self.sessions
     }
 
-    /// Its sessions that get events.
+    /// Returns the client's sessions that receive events.
     pub(crate) fn listeners(&self) -> impl Iterator<Item = &ClientSession> {
         self.sessions
             .iter()
@@ -480,7 +489,7 @@ impl Client {
         self.sessions.iter_mut().find(|session| session.key == key)
     }
 
-    /// What is still under way, in words. Groups that are given up do not count.
+    /// Returns a description of each request that is still pending. Groups for which `is_given_up` is true are skipped.
     #[must_use]
     pub fn unfinished(&self, is_given_up: impl Fn(GroupId) -> bool) -> Vec<String> {
         let mut left = Vec::new();

@@ -1,8 +1,7 @@
-//! The results that a client's protocol reports to its application, without the protocol's buffers. Some results are
-//! never right, and are reported as broken promises.
+//! Converts the completions of the client protocol into owned values, which do not borrow the protocol's buffers.
 //!
-//! In this world, a session ends only because it was closed or not heard from, and every applied command has an
-//! output. Any other result is a mistake of the product, whatever the faults were.
+//! Some completions are never correct in the simulation, whatever faults were injected, and become `Broken`. In
+//! particular, an open session may end only because it was closed or has expired.
 
 use crate::users::deliveries::Delivery;
 use margay_client::{Completion, Outcome, QueryKey, SessionKey};
@@ -11,21 +10,24 @@ use margay_wire::Code;
 
 /// A result that the protocol reports to the application.
 pub(crate) enum ClientEvent {
-    /// A session is open.
+    /// A session has been opened.
     Opened(SessionKey, SessionId),
-    /// A session ended, for this reason. True if the client did not close it.
+    /// A session has ended or could not be opened, for the given reason. The flag is true unless the client closed the
+    /// session.
     Gone(SessionKey, String, bool),
-    /// A command was applied at this index, or failed for a reason.
+    /// A command has completed, with the index of its entry and its output, or with the reason for its failure.
     Command(SessionKey, SequenceNumber, Index, Result<Vec<u8>, String>),
-    /// A query was answered from the state at this index, or failed for a reason.
+    /// A query has completed, with the index of the state that it saw and its output, or with the reason for its
+    /// failure.
     Query(QueryKey, Index, Result<Vec<u8>, String>),
-    /// A command was applied, and has no output.
+    /// A command was applied, but its output is not available. `ClientSession::on_no_output` decides whether that is a
+    /// bug.
     NoOutput(SessionKey, SequenceNumber, String),
-    /// An event came.
+    /// A session has received an event from its state machine.
     Event(SessionKey, Delivery),
     /// A query got no answer in time.
     TimedOut(QueryKey),
-    /// A result that breaks a promise, in words.
+    /// A result that shows a bug in Margay, with a description.
     Broken(String),
     /// A result that the application does not need.
     Other,

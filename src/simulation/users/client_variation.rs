@@ -1,4 +1,6 @@
-//! What differs from client to client: the pace of its clock, and the strategies of its sessions and queries.
+//! Draws the properties in which simulated clients differ: the drift of their clocks, and the strategies of their
+//! sessions and queries. A `Strategy` selects where a client reads, how stale a read may be, and how a session is
+//! renewed.
 
 use margay_client::{ReadAt, Renewal, Strategy};
 use margay_types::Index;
@@ -6,15 +8,15 @@ use margay_types::{NodeId, Random};
 use std::time::Duration;
 
 const MILLION: u64 = 1_000_000;
-/// How much too fast or too slowly the clock of a client may run, in parts per million.
+/// The maximum drift of a client's clock in either direction, in parts per million.
 const DRIFT_PPM_MAX: u64 = 30_000;
-/// Bounds on staleness, from less than a round trip to more than an election takes.
+/// The staleness bounds that a query may have. They range from less than a round trip to more than an election takes.
 const STALENESS_MS: [u64; 5] = [0, 3, 20, 100, 700];
 
 /// The clock of a client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DriftingClock {
-    /// How far it advances in a million nanoseconds of virtual time.
+    /// How many nanoseconds the clock advances per million nanoseconds of virtual time.
     pace: u64,
 }
 
@@ -24,19 +26,20 @@ impl DriftingClock {
         Self { pace }
     }
 
-    /// What it shows at a virtual time.
+    /// Returns the time that this clock shows at the virtual time `now_ns`.
     pub(crate) const fn at(self, now_ns: u64) -> u64 {
         now_ns * self.pace / MILLION
     }
 
-    /// The first virtual time at which it shows this much; `u64::MAX` for never.
+    /// Returns the first virtual time at which this clock shows at least `shown_ns`, or `u64::MAX` for never.
     pub(crate) fn when(self, shown_ns: u64) -> u64 {
         let scaled = shown_ns.checked_mul(MILLION);
         scaled.map_or(u64::MAX, |it| it.div_ceil(self.pace))
     }
 }
 
-/// Draws a strategy for a session or a query. A named node may have no replica of the group, or not exist yet.
+/// Draws a strategy for a session or a query. If the strategy names a node to read at, that node may have no replica of
+/// the group, or may not have joined the cluster yet.
 pub(crate) fn draw_strategy(random: &mut Random, node_count: usize) -> Strategy {
     let node = 1 + random.below(node_count as u64);
     let named = ReadAt::Node(NodeId::new(node.try_into().expect("nodes are few")));

@@ -1,35 +1,38 @@
-//! The events that the clients of one group have got, and where answers stood between them.
+//! Records the order in which the sessions of one group delivered events and answers to their applications.
+//! `checkers::events` checks that order at the end of a run.
 
 use crate::users::publisher::EventPayload;
 use margay_types::{Index, SessionId};
 use std::collections::BTreeMap;
 
-/// Something that a session has passed to its application.
+/// An event, a command's answer or a query's answer that a session has delivered to its application. Each has the log
+/// index that it belongs to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Delivery {
-    /// With its number.
+    /// An event, with its number within the session.
     Event(u64, Index, EventPayload),
     Answer(Index),
     QueryAnswer(Index),
 }
 
-/// A command of level `Linearizable` that was answered as received by all.
+/// The record of a `Linearizable` command whose answer stated that all sessions had received the command's events.
 #[derive(Debug)]
 pub(crate) struct Receipt {
     pub(crate) index: Index,
-    /// The commit index at that moment.
+    /// The group's commit index when the answer arrived.
     pub(crate) committed: Index,
-    /// What had arrived at each client then.
+    /// The number of the last event that had reached each session's client library when the answer arrived.
     pub(crate) arrived: BTreeMap<SessionId, u64>,
 }
 
-/// What all sessions of a group have heard.
+/// The events and answers that the sessions of one group have received.
 #[derive(Debug, Default)]
 pub struct Deliveries {
     pub(crate) sessions: BTreeMap<SessionId, Vec<Delivery>>,
-    /// The last event that has arrived at the library of each session.
+    /// The number of the last event that has reached each session's client library. The application may not have seen
+    /// it yet.
     pub(crate) arrived: BTreeMap<SessionId, u64>,
-    /// The present commit index.
+    /// The group's current commit index.
     pub(crate) committed: Index,
     pub(crate) receipts: Vec<Receipt>,
 }
@@ -47,7 +50,7 @@ impl Deliveries {
         });
     }
 
-    /// The last event that a session has passed to its application.
+    /// Returns the number of the last event that a session has delivered to its application, or 0 if there is none.
     pub(crate) fn last_of(&self, session: SessionId) -> u64 {
         let mut delivery = self.sessions.get(&session).into_iter().flatten().rev();
         let last = delivery.find_map(|delivery| match delivery {

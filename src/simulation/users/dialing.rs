@@ -1,4 +1,5 @@
-//! How a simulated client finds a node, and what the two say first.
+//! Helps simulated clients to connect. It maps addresses to nodes, and rewrites *hellos* (the first message in each
+//! direction of a connection) in order to imitate simpler clients and older nodes.
 
 use crate::network::NetworkSlot;
 use margay_client::{Options, Protocol};
@@ -6,13 +7,14 @@ use margay_types::ClientId;
 use margay_types::{Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello};
 
-/// The place of the node with this address, or with an earlier one; `None` if it is not the address of a node.
+/// Returns the network slot of the node that has this address, or had it before it moved to another port. Returns
+/// `None` if this is not the address of a node.
 pub(crate) fn node_at(address: &str) -> Option<NetworkSlot> {
     let (slot, _) = address.strip_prefix("node-")?.split_once(':')?;
     slot.parse().ok()
 }
 
-/// Changes the hello at the start of a client's bytes so that it names no shard.
+/// Rewrites the client's hello so that it names no shard. Does nothing unless `bytes` begin with a hello.
 pub(crate) fn clear_hello_shard(bytes: &mut [u8]) {
     let hello = bytes.first_chunk::<HELLO_BYTES>();
     if let Some(Ok(hello)) = hello.map(Hello::decode) {
@@ -24,8 +26,9 @@ pub(crate) fn clear_hello_shard(bytes: &mut [u8]) {
     }
 }
 
-/// Changes the hello at the start of a node's bytes, so that the client takes it for one that has no renewals and no
-/// readers. `head` keeps the first bytes until the hello is whole. Returns what the client gets now.
+/// Rewrites a node's hello so that the node appears to run an older release, without session renewals and reads at
+/// followers. `head` buffers the received bytes until the hello is complete. Returns the bytes to pass to the client,
+/// which are empty until then.
 pub(crate) fn downgrade_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
     head.extend_from_slice(bytes);
     let Some(hello) = head.first_chunk_mut::<HELLO_BYTES>() else {
@@ -42,7 +45,8 @@ pub(crate) fn downgrade_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
     std::mem::take(head)
 }
 
-/// The protocol of a client. It takes its first map without dialing all endpoints, as when the seeds were kept.
+/// Creates the protocol of a simulated client. It accepts its first cluster map without cross-checking it at the other
+/// endpoints, because the saved seeds were recorded without those connections.
 pub(super) fn protocol_of(
     options: Options,
     endpoints: Vec<String>,

@@ -1,31 +1,34 @@
-//! What clients asked and which answers they received. Some checks are made as soon as an answer arrives.
+//! Records the requests of all clients with their answers, in order to check that they are linearizable.
 //!
-//! Every answer names the index of its entry, or of the state that it saw. So linearizability needs no search. The
-//! order of the indexes must be possible in real time, which is checked here at once. The outputs must be those of
-//! that order, which `checkers::replay` checks at the end.
+//! The check needs no search over possible orders, because every answer names a log index: that of the command's entry,
+//! or of the state that the query saw. Two conditions remain. The order of the indexes must agree with real time, which
+//! is checked as each answer arrives. And the outputs must be those of a replay in that order, which `checkers::replay`
+//! checks at the end of the run.
+//!
+//! The *floor* of a group is the highest index that any answer has shown so far.
 
 use crate::users::deliveries::Deliveries;
 use margay_types::{GroupId, Index, SequenceNumber, SessionId};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The command that a client submitted.
+/// A command that a client submitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientCommand {
-    /// For `bench`: the bytes to count.
+    /// A command for the machine `bench` or a machine that answers like it, with the bytes to count.
     Append(Vec<u8>),
-    /// For `map`: one of its commands, by operation and encoded bytes.
+    /// A command for the machine `map` or a machine with the same operations, as its operation id and encoded bytes.
     Map(u16, Vec<u8>),
 }
 
-/// The query that a client asked.
+/// A query that a client sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientQuery {
-    /// For `bench`: the total over all sessions.
+    /// Asks the machine `bench` for the total over all sessions.
     Total,
-    /// For `bench`: the tally of the session that asks.
+    /// Asks the machine `bench` for the count and hash of the querying session's commands.
     Mine,
-    /// For `map`: the value of this key.
+    /// Asks the machine `map` for the value of this key.
     Get(Vec<u8>),
 }
 
@@ -34,7 +37,7 @@ pub enum ClientQuery {
 pub struct DoneCommand {
     /// The session that submitted it.
     pub session: SessionId,
-    /// Its number within the session, from 1.
+    /// The number of the command within its session, from 1.
     pub sequence: SequenceNumber,
     /// The command as it was submitted.
     pub command: ClientCommand,
@@ -45,9 +48,9 @@ pub struct DoneCommand {
 /// A query that received an answer.
 #[derive(Clone, Debug)]
 pub struct AnsweredQuery {
-    /// The index of the state that it saw.
+    /// The log index of the state that the query saw.
     pub index: Index,
-    /// The session that asked; `None` if the query named none.
+    /// The session that sent the query, or `None` for a query without a session.
     pub session: Option<SessionId>,
     /// The query as it was asked.
     pub query: ClientQuery,
@@ -55,98 +58,104 @@ pub struct AnsweredQuery {
     pub output: Vec<u8>,
 }
 
-/// The answers of one group.
+/// The answers that clients have received from one group.
 #[derive(Debug, Default)]
 pub struct GroupHistory {
-    /// The highest index that an answer has shown, with each virtual time at which it rose.
+    /// Each value that the group's floor has had, with the virtual time at which the floor rose to it.
     floors: Vec<(u64, Index)>,
-    /// Until when the client of each renewed session counted it as open: virtual time, plus all jumps of the nodes'
-    /// clocks before the confirmed request was sent.
+    /// For each renewed session, the time until which its client relied on the session being open. This is virtual
+    /// time, plus the total by which the nodes' clocks had jumped ahead when the confirmed request was sent.
     pub open_until_ns: BTreeMap<SessionId, u64>,
     /// The commands that were answered, by index.
     pub commands: BTreeMap<Index, DoneCommand>,
     /// The queries that were answered, in the order of their answers.
     pub queries: Vec<AnsweredQuery>,
-    /// The events that clients got.
+    /// The events that clients received, and their order relative to the answers.
     pub deliveries: Deliveries,
 }
 
-/// How often clients did what needs a strategy or a token.
+/// Counters that show how often a run exercised reads at followers, suspended sessions and read tokens.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadCounters {
-    /// Queries of sessions that read at a follower when they asked, and when the answer came.
+    /// The number of queries whose session was reading at a follower both when the query was sent and when it was
+    /// answered.
     pub follower_reads: u64,
-    /// Those of them with the level `Linearizable`.
+    /// How many of the `follower_reads` had the level `Linearizable`.
     pub linearizable_follower_reads: u64,
-    /// Events of sessions that listened at a follower.
+    /// The number of events that sessions received while they were reading at a follower.
     pub follower_events: u64,
-    /// How often a session left the follower at which it read.
+    /// How often a session left the follower at which it was reading.
     pub moves: u64,
-    /// How often a session was suspended.
+    /// How often a client suspended a session because the group had not confirmed the session in time.
     pub suspensions: u64,
-    /// How many tokens were taken.
+    /// How often a client took a token, which makes its reads at least as new as the state that a client has seen.
     pub tokens: u64,
 }
 
-/// The answers of all groups.
+/// The answers that all clients have received from all groups.
 #[derive(Debug, Default)]
 pub struct History {
     now_ns: u64,
-    /// How far the clocks of the nodes have jumped in all, with each virtual time at which that rose.
+    /// The total by which the nodes' clocks have jumped ahead, as pairs of a virtual time and the total from then on.
     jumps: Vec<(u64, u64)>,
-    /// The newest position in each group that a client has left for the others.
+    /// The token that a client last published for each group: the group's number of forced recoveries, and an index
+    /// that the client has seen. A client that takes the token must not read an older state.
     pub(crate) tokens: BTreeMap<GroupId, (u32, Index)>,
-    /// Counts for the report.
+    /// Counters for the report of the run.
     pub readings: ReadCounters,
     /// The answers of each group.
     pub groups: BTreeMap<GroupId, GroupHistory>,
-    /// Answers may be undone by a recovery, so one that contradicts another is no mistake.
+    /// Whether a forced recovery may have undone answered commands. Contradictory answers are then not a bug.
     pub is_void: bool,
-    /// How many commands were done.
+    /// How many commands were applied and answered.
     pub done_count: u64,
     /// How many queries were answered.
     pub answered_count: u64,
-    /// How many sessions were lost, not closed.
+    /// How many sessions expired or failed to open. Sessions that their client closed do not count.
     pub lost_count: u64,
-    /// How many events reached applications.
+    /// How many events were delivered to the clients' applications.
     pub event_count: u64,
 }
 
 impl History {
-    /// The events that the clients of a group got.
+    /// Returns the record of the events that the clients of a group have received.
     pub(crate) fn deliveries(&mut self, group: GroupId) -> &mut Deliveries {
         &mut self.groups.entry(group).or_default().deliveries
     }
 
-    /// Sets the virtual time of what is noted next, and how far the clocks of the nodes have jumped by then.
+    /// Sets the virtual time for the answers that are recorded next, and the total by which the nodes' clocks have
+    /// jumped ahead by then.
     pub(crate) fn advance(&mut self, now_ns: u64, jumped_ns: u64) {
         self.now_ns = now_ns;
         raise(&mut self.jumps, now_ns, jumped_ns);
     }
 
-    /// The lowest index that an operation which starts now may see.
+    /// Returns the highest index that any answer of this group has shown. A linearizable operation that starts now must
+    /// not see an older state.
     #[must_use]
     pub fn floor(&self, group: GroupId) -> Index {
         self.floor_at(group, u64::MAX)
     }
 
-    /// The highest index that an answer had shown at a virtual time.
+    /// Returns the highest index that any answer of this group had shown by the virtual time `at_ns`.
     pub(crate) fn floor_at(&self, group: GroupId, at_ns: u64) -> Index {
         let known = self.groups.get(&group);
         known.map_or(Index::ZERO, |it| value_at(&it.floors, at_ns))
     }
 
-    /// A client counts a session as open, from the sending of a request until it is suspended, in virtual time.
+    /// Records that a client relies on a session being open during `open`, in virtual time. The range begins when the
+    /// confirmed request was sent, and ends when the client would suspend the session.
     pub(crate) fn on_confirmed(&mut self, group: GroupId, session: SessionId, open: Range<u64>) {
         let until_ns = open.end + value_at(&self.jumps, open.start);
         let known = self.groups.entry(group).or_default();
         known.open_until_ns.insert(session, until_ns);
     }
 
-    /// Notes that a command was done, and checks its index.
+    /// Records an answered command, and checks its `index`. `floor` is the highest index that any answer had shown when
+    /// the command was submitted.
     ///
     /// # Errors
-    /// The index is not higher than one that was known when the command was submitted, or another command has it.
+    /// Fails if `index` is not above `floor`, or if another command has the same index.
     pub fn on_command(
         &mut self,
         group: GroupId,
@@ -171,10 +180,11 @@ impl History {
         Ok(())
     }
 
-    /// Checks a sequential query against the commands that were answered before it.
+    /// Checks that a sequential query, which saw the state at index `saw`, reflects its session's commands up to the
+    /// number `issued`. Only the commands that were already answered are checked.
     ///
     /// # Errors
-    /// It has missed a command that its session issued earlier.
+    /// Fails if one of these commands has an index above `saw`.
     pub(crate) fn require_seen(
         &self,
         group: GroupId,
@@ -193,7 +203,8 @@ impl History {
         }
     }
 
-    /// Notes that a query was answered. At any level, what it saw is committed.
+    /// Records an answered query. It raises the floor at every consistency level, because queries see only committed
+    /// state.
     pub(crate) fn on_query(&mut self, group: GroupId, answered: AnsweredQuery) {
         self.answered_count += 1;
         let known = self.groups.entry(group).or_default();
@@ -202,7 +213,7 @@ impl History {
     }
 }
 
-/// Extends the course of a value that never falls.
+/// Appends `value` to a time series that never falls, if it is greater than the last value.
 fn raise<T: Copy + Default + Ord>(series: &mut Vec<(u64, T)>, now_ns: u64, value: T) {
     if value > series.last().map_or_else(T::default, |it| it.1) {
         series.push((now_ns, value));

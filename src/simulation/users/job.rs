@@ -1,8 +1,10 @@
-//! The errands of an operator: the frame that requests each one, and what its answers mean.
+//! Defines the jobs of the simulated operator: the request that each job sends, and the meaning of its answers.
 //!
-//! A new kind of errand is a new variant here: which node to ask, how to write the request, and how to read each
-//! answer. An errand may be added at any time of a run ([`crate::users::operator::Operator::add`]). While it is
-//! refused, it does not delay the others.
+//! A job may be added at any time of a run ([`crate::users::operator::Operator::add`]). A job that is refused is
+//! retried later, and does not delay the other jobs.
+//!
+//! To add a kind of job, add a variant to `Job`. Then define which node is asked (`slot`), the pause before a retry
+//! (`pause_ns`), how the request is encoded (`write`), and how each answer is handled (`evaluate`).
 
 use crate::faults::faulty_machine::MISTAKEN;
 use crate::network::NetworkSlot;
@@ -20,74 +22,75 @@ use margay_wire::admin::{
     UpgradeRequest, read_answer, write_request,
 };
 
-/// Under older rules, a keyspace is refused while some of its groups would have no quorum.
+/// The answer with which older rules (cluster versions) refuse a keyspace while some of its groups would have no
+/// quorum.
 const TOO_FEW_NODES_UP: KeyspaceCreated =
     KeyspaceCreated::Refused(KeyspaceRefusal::BadReplicaCount { max: 0 });
 
-/// Something that the operator must get done. Each errand is safe to repeat.
+/// A task that the simulated operator must complete. Each job is safe to repeat.
 #[derive(Clone, Debug)]
 pub enum Job {
-    /// Give the genesis to this node.
+    /// Send the genesis (the initial configuration of the cluster) to the node in this network slot.
     Bootstrap(NetworkSlot),
     /// Create this keyspace, unless it exists.
     Keyspace(KeyspaceCreate),
     /// Find out whether an earlier request, whose answer was lost, has created this keyspace.
     ConfirmKeyspace(KeyspaceCreate),
-    /// Bring these versions into force.
+    /// Upgrade the cluster to these rules (cluster version) and state machine versions.
     Raise(Raise),
-    /// Give a node a new replica of a group.
+    /// Replace a node's replica of a group with a new replica.
     Replace(ReplicaReplace),
-    /// Ask the node at this place for its health, and replace a replica that it reports as lost.
+    /// Ask the node in this network slot for its health, and replace a replica that it reports as lost.
     ReplaceLost(NetworkSlot, NodeId),
     /// Change the members of groups.
     Move(MoveJob),
-    /// Change the options of a map.
+    /// Change the size limit of a group that runs the machine `map`.
     ChangeLimits(LimitJob),
-    /// Change the nodes of the cluster.
+    /// Add, drain or remove nodes, or change their addresses.
     ChangeNodes(NodeChangeJob),
     /// Create this keyspace and delete it again.
     TemporaryKeyspace(TemporaryKeyspace),
-    /// Give a setting of the cluster this value, or its default.
+    /// Set a cluster setting to this value, or to its default for `None`.
     Set(ClusterSetting, Option<u64>),
 }
 
-/// A keyspace that exists only for a while.
+/// A keyspace that the operator repeatedly creates and deletes.
 #[derive(Clone, Debug)]
 pub struct TemporaryKeyspace {
-    /// The request that creates it.
+    /// The request that creates the keyspace.
     pub create: KeyspaceCreate,
-    /// The entry that created it, while it exists.
+    /// The index of the entry that created the keyspace, or `None` while the keyspace does not exist.
     pub created: Option<Index>,
-    /// How often it is still created.
+    /// The remaining number of rounds of creation and deletion, including the current round.
     pub left: u32,
 }
 
 /// A keyspace that exists in the cluster.
 #[derive(Clone, Debug)]
 pub struct CreatedKeyspace {
-    /// The request that created it.
+    /// The request that created the keyspace.
     pub request: KeyspaceCreate,
-    /// The groups that hold its keys.
+    /// The groups of the keyspace.
     pub groups: Vec<GroupId>,
 }
 
-/// What an answer means for the errand.
+/// The meaning of an answer for the job that sent the request.
 #[derive(Debug)]
 pub enum Verdict {
-    /// The errand is done.
+    /// The job is done.
     Done,
-    /// Ask again: this node may answer otherwise later, or another node now.
+    /// The request must be repeated, because this node may answer differently later, or another node may do so already.
     Retry,
-    /// It has begun: go on with this one.
+    /// The job continues as the given job.
     Then(Job),
-    /// The errand is done, and this keyspace exists.
+    /// The job is done, and this keyspace exists.
     Created(CreatedKeyspace),
-    /// The answer is a mistake of the product. The text says why.
+    /// The answer shows a bug in Margay, which the text describes.
     Wrong(String),
 }
 
 impl Job {
-    /// The node that must be asked; `None` if any node will do.
+    /// Returns the network slot of the node that must be asked, or `None` if any node can be asked.
     pub(crate) fn slot(&self) -> Option<NetworkSlot> {
         match self {
             Self::Bootstrap(node) | Self::ReplaceLost(node, _) => Some(*node),
@@ -103,8 +106,10 @@ impl Job {
         }
     }
 
-    /// How long the operator waits before it repeats the request. It asks the nodes in turn, so with equal pauses each
-    /// of three errands would always meet the same node.
+    /// Returns how long the operator waits before it sends this job's next request.
+    ///
+    /// The pauses differ between jobs because the operator asks the nodes round robin. With three nodes and three jobs
+    /// with equal pauses, each job would always reach the same node.
     pub(crate) fn pause_ns(&self) -> u64 {
         match self {
             Self::Bootstrap(_)
@@ -119,14 +124,15 @@ impl Job {
             Self::Move(move_job) => move_job.pause_ns(),
             Self::ChangeLimits(limit_job) => limit_job.pause_ns(),
             Self::ChangeNodes(_) => 13_000_000,
-            // At an equal pace, two values would replace each other before either is confirmed.
+            // With equal pauses, two jobs for the same setting would keep overwriting each other's value before either
+            // is confirmed.
             Self::Set(_, Some(_)) => 37_000_000,
             Self::Set(_, None) => 410_000_000,
             Self::TemporaryKeyspace(temporary) => (20 + 70 * u64::from(temporary.left)) * 1_000_000,
         }
     }
 
-    /// Appends the frame that requests it.
+    /// Appends the frame with this job's request to `out`.
     pub(crate) fn write(&self, out: &mut Vec<u8>, genesis: &[u8]) -> Result<(), WireError> {
         match self {
             Self::Bootstrap(_) => {
@@ -162,7 +168,8 @@ impl Job {
         }
     }
 
-    /// Whether this answer refuses a keyspace because the nodes that answer are too few for its replicas.
+    /// Returns whether the answer in `output` refuses to create a keyspace because too few nodes are available for its
+    /// replicas.
     pub(crate) fn lacks_nodes(&self, output: &[u8]) -> bool {
         let (Self::Keyspace(create)
         | Self::TemporaryKeyspace(TemporaryKeyspace {
@@ -183,7 +190,8 @@ impl Job {
         )
     }
 
-    /// Judges an answer that is not a refusal. After a refusal, the request is repeated.
+    /// Decides what the answer in `output` means for this job. Refusals at the protocol level do not get here, because
+    /// the operator handles them itself.
     pub(crate) fn evaluate(&self, output: &[u8]) -> Verdict {
         match self {
             Self::Bootstrap(node) => match answer_of::<Bootstrap>(output) {
@@ -203,18 +211,19 @@ impl Job {
                     })
                 }
                 Some(TOO_FEW_NODES_UP) => Verdict::Retry,
-                // Another operator has altered it since the first attempt, whose answer was lost.
+                // An earlier attempt created the keyspace, but its answer was lost. Another job has altered the
+                // keyspace since.
                 Some(KeyspaceCreated::Refused(KeyspaceRefusal::Exists)) => {
                     Verdict::Then(Self::ConfirmKeyspace(create.clone()))
                 }
-                // The leader's node cannot create the machine of this keyspace.
+                // The leader's node cannot create this keyspace's state machine, which has a deliberate bug.
                 Some(KeyspaceCreated::Refused(_)) if create.machine == MISTAKEN => {
                     Verdict::Then(Self::ConfirmKeyspace(create.clone()))
                 }
                 other => Verdict::Wrong(format!("keyspace {} is answered {other:?}", create.name)),
             },
             Self::ConfirmKeyspace(create) => evaluate_list(create, output),
-            // Versions are raised step by step, and the raise waits for nodes that are away.
+            // Versions are raised step by step, and the upgrade waits for nodes that are unreachable.
             Self::Raise(raise) => match answer_of::<UpgradeRequest>(output) {
                 Some(versions) if is_in_force(raise, &versions) => Verdict::Done,
                 Some(_) => Verdict::Retry,
@@ -222,7 +231,7 @@ impl Job {
             },
             Self::Replace(replace) => match answer_of::<ReplicaReplace>(output) {
                 Some(Replacement::Done { .. }) => Verdict::Done,
-                // From now on it is about this replica, and not about the one that takes its place.
+                // Name the old replica from now on, so that a retry does not replace its successor too.
                 Some(Replacement::UnderWay { old, .. }) if replace.replica.is_none() => {
                     let replica = Some(old);
                     Verdict::Then(Self::Replace(ReplicaReplace {
@@ -281,7 +290,7 @@ impl TemporaryKeyspace {
                 then(None, self.left - 1)
             }
             Some(KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone) => Verdict::Done,
-            // The rules are raised later in the run.
+            // Deleting needs newer rules, to which the cluster is upgraded later in the run.
             Some(KeyspaceDeleted::RulesNeeded(_)) => Verdict::Retry,
             None => Verdict::Wrong("an answer about a deletion cannot be read".to_owned()),
         }
@@ -304,7 +313,8 @@ fn evaluate_list(request: &KeyspaceCreate, output: &[u8]) -> Verdict {
     })
 }
 
-/// Group 0 comes first, as the manual says.
+/// Continues with the replacement of a replica that the node reports as lost, if there is one. The lowest group id is
+/// chosen, so that group 0 (the metadata group) is repaired first.
 fn evaluate_health(node: NodeId, output: &[u8]) -> Verdict {
     let Some(status) = answer_of::<StatusRequest>(output) else {
         return Verdict::Wrong("the status of a node cannot be read".to_owned());

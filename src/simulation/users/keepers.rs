@@ -1,8 +1,13 @@
-//! Machines that keep their entries, one for each way to do it. They borrow the operations of `map`; a key is one byte.
+//! Test state machines for *kept entries*, which are log entries that a machine retains as part of its state instead of
+//! copying them into checkpoints.
 //!
-//! * `shelf` has nothing but kept entries, and one of its commands has a condition.
-//! * `pallets` keeps an entry by parts: each byte of the key of a command is a key of its own.
-//! * `rental` has a residual, too. Its values end by a timer, or with their session.
+//! There is one machine for each way to use kept entries. All reuse the operations of the machine `map`, with keys of
+//! one byte.
+//!
+//! * The state of `shelf` consists only of kept entries. One of its commands is conditional (compare and set).
+//! * `pallets` keeps the *parts* of an entry separately. Each byte of a command's key is a key of its own, and a part.
+//! * `rental` also has a *residual*, which is state that the machine itself writes into checkpoints. Its values expire
+//!   by a timer, or when their session ends.
 
 use margay_machine::{
     Answer, Apply, ApplyKept, Commit, Context, Digest, Keep, Live, Machine, Never, Registry,
@@ -14,27 +19,28 @@ use std::rc::Rc;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Keys from here on are seldom used, so their entries outlive many segments and must be copied.
+/// The first *cold* key. Cold keys are rarely written, so their entries outlive many log segments, and the log cleaner
+/// must copy them.
 const COLD_KEY_MIN: u8 = 16;
 const COLD_KEY_COUNT: u64 = 120;
-/// Segments must fill up during a run.
+/// The maximum padding of a value. It is large, so that log segments fill up during a run.
 const VALUE_BYTES_MAX: u64 = 16_000;
 
-/// One of the machines that keep entries.
+/// One of the test machines that keep log entries as part of their state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keeper {
-    /// Kept entries alone, also with a condition.
+    /// A machine whose state consists only of kept entries, and which has a conditional command.
     Shelf,
-    /// Entries that are kept by parts.
+    /// A machine that keeps and releases the parts of an entry separately.
     Pallets,
-    /// Kept entries, a residual and timers.
+    /// A machine with kept entries, additional state in its checkpoints, and timers.
     Rental,
 }
 
 impl Keeper {
     pub(crate) const ALL: [Self; 3] = [Self::Shelf, Self::Pallets, Self::Rental];
 
-    /// Its name in the registry, and that of its keyspace.
+    /// Returns the machine's name in the registry, which is also the name of its keyspace.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Shelf => "shelf",
@@ -54,7 +60,8 @@ impl Keeper {
             .machine_to_inspect::<Rental>(Self::Rental.name())
     }
 
-    /// Draws the operation and the bytes of a command. `number` makes its value differ from all others.
+    /// Draws a command, and returns its operation id and encoded bytes. `hot_count` is the number of frequently used
+    /// keys. `number` is put into the value to make the value unique.
     pub(crate) fn draw(self, random: &mut Random, hot_count: u64, number: u64) -> (u16, Vec<u8>) {
         let mut value = number.to_le_bytes().to_vec();
         value.resize(
@@ -84,7 +91,7 @@ impl Keeper {
     }
 }
 
-/// All cold keys together are drawn as often as one of the others.
+/// Draws one of `hot_count` hot keys, or a cold key. All cold keys together are drawn as often as a single hot key.
 pub(crate) fn draw_key(random: &mut Random, hot_count: u64) -> u8 {
     let key = match random.chance(1, hot_count + 1) {
         true => u64::from(COLD_KEY_MIN) + random.below(COLD_KEY_COUNT),
@@ -93,12 +100,12 @@ pub(crate) fn draw_key(random: &mut Random, hot_count: u64) -> u8 {
     u8::try_from(key).expect("keys are few")
 }
 
-/// How long `rental` has the value of a key.
+/// Returns how long `rental` keeps the value of this key before its timer removes it.
 pub(crate) fn lease_ms(key: u8) -> u64 {
     if key < COLD_KEY_MIN { 150 } else { 4_000 }
 }
 
-/// Does a value of `rental` end with the session that put it?
+/// Returns whether `rental` removes the value of this key when the session that wrote it ends.
 pub(crate) fn ends_with_session(key: u8) -> bool {
     key.is_multiple_of(3)
 }
@@ -106,7 +113,8 @@ pub(crate) fn ends_with_session(key: u8) -> bool {
 #[derive(Clone, Debug)]
 struct Value {
     bytes: Rc<[u8]>,
-    /// Digests are taken after every turn, and would otherwise read all bytes.
+    /// The cached hash of `bytes`. The simulator computes a digest of the state very often, which would otherwise read
+    /// all bytes.
     hash: u64,
     session: Option<SessionId>,
 }
@@ -121,7 +129,7 @@ impl Value {
     }
 }
 
-/// What all three machines have. An output that is an index is 0 if there is no value.
+/// The map from keys to kept values that all three machines use. `index_of` returns 0 for a key without a value.
 #[derive(Debug, Default)]
 struct Values(kept::Map<u8, Value>);
 
@@ -224,7 +232,8 @@ impl Answer<Get<'_>> for Shelf {
     }
 }
 
-/// Puts only the keys that are absent. Its commands return the number of keys afterwards.
+/// The machine `pallets`. A `Put` writes only the keys that are absent. Each command returns the resulting number of
+/// keys.
 #[derive(Debug)]
 struct Pallets(Values);
 operations! { Pallets { kept 1 Put<'_>; command 2 Delete<'_>; query 1 Get<'_>; } }
@@ -288,7 +297,7 @@ impl Answer<Get<'_>> for Pallets {
     }
 }
 
-/// Its commands return how many values have ended by a timer or with their session.
+/// The machine `rental`. Each command returns how many values have expired so far, by a timer or with their session.
 #[derive(Debug)]
 struct Rental {
     values: Values,

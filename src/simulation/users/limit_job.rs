@@ -1,4 +1,7 @@
-//! An operator gives one group of a map one limit after the other.
+//! An operator job that gives one group of the machine `map` a series of size limits.
+//!
+//! The job reads the group's options, and then repeats a request for the next limit until an answer shows that limit in
+//! force.
 
 use margay_machine::Encode;
 use margay_resources::map::Limits;
@@ -6,16 +9,17 @@ use margay_types::{GroupId, Random};
 use margay_wire::WireError;
 use margay_wire::admin::{GroupOptions, OptionsChange, OptionsRequest, read_answer, write_request};
 
-/// A leader whose log is full changes nothing, and may stay so.
+/// The job gives up after this many answers. A leader whose log is full cannot change the options, and its log may stay
+/// full.
 const ANSWERS_MAX: u32 = 60;
-/// A few keys of the clients fill a map of this size.
+/// The upper bound for the limits. It is so small that a few of the clients' keys fill the map.
 const LIMIT_BYTES_MAX: u64 = 2_000;
 
-/// The limits that are left.
+/// A job that sets a series of size limits on one group of the machine `map`.
 #[derive(Clone, Debug)]
 pub struct LimitJob {
     pub(crate) group: GroupId,
-    /// The last one comes first. There is at least one.
+    /// The remaining limits, in reverse order. The list is never empty.
     limits: Vec<u64>,
     seen: Option<GroupOptions>,
     answer_count: u32,
@@ -34,7 +38,8 @@ impl LimitJob {
         }
     }
 
-    /// The pauses differ, so that the errand meets all nodes.
+    /// Returns the pause before the next request. The pauses vary, so that the job reaches all nodes although the
+    /// operator asks them round robin.
     pub(crate) fn pause_ns(&self) -> u64 {
         (19 + 31 * u64::from(self.answer_count % 7)) * 1_000_000
     }
@@ -47,12 +52,13 @@ impl LimitJob {
         write_request(out, 1, &OptionsRequest::new(self.group, change))
     }
 
-    /// Does this answer show the next limit in force?
+    /// Returns whether the answer in `output` shows that the next limit is in force.
     pub(crate) fn is_met_by(&self, output: &[u8]) -> bool {
         matches!(read_answer::<OptionsRequest>(output), Ok(Ok(it)) if it.bytes == self.wanted())
     }
 
-    /// What is left after this answer; `None` if nothing. The error says what is wrong with the answer.
+    /// Returns the rest of the job after the answer in `output`, or `None` if the job has ended. An error describes
+    /// what is wrong with the answer.
     pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
         let in_force = read_answer::<OptionsRequest>(output).map_err(|it| it.to_string())??;
         let mut next = Self {

@@ -1,9 +1,20 @@
-//! The users of the cluster, who reach it over the network: clients with a workload, and an operator with errands.
+//! The simulated users of the cluster, who reach it over the network: clients that run a random workload, and an
+//! operator who performs administrative jobs.
 //!
 //! ```text
-//!   workload ──> client ──news──> history     the real protocol, and the answers
-//!     habits ────┘└──> questions, standing    strategies; what queries may see; suspension
-//!     errand ──> operator                     forms the cluster, creates keyspaces, raises versions
+//!   client                 runs the real client protocol
+//!     workload             draws commands and queries, and tracks sessions
+//!     client_variation     draws clock drift and read strategies
+//!     dialing              maps addresses to nodes, and imitates older nodes
+//!     client_event         converts the protocol's completions
+//!     query_tracker        checks that no query sees too old a state
+//!     session_status       checks that the application learns of suspended sessions
+//!   history, deliveries    record the answers and events of all clients
+//!
+//!   operator               forms the cluster, creates keyspaces, upgrades versions, and more
+//!     job                  the operator's requests; also limit_job, move_job and node_change_job
+//!
+//!   keepers, publisher     state machines that exist only for the simulation
 //! ```
 
 pub mod client;

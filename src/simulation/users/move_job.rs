@@ -1,4 +1,5 @@
-//! An operator orders replicas moved, may cancel that, and waits until the cluster has no change under way.
+//! An operator job that orders a change of replica placement, sometimes cancels the change, and then waits until the
+//! cluster has no change in progress.
 
 use margay_wire::WireError;
 use margay_wire::admin::{
@@ -6,21 +7,23 @@ use margay_wire::admin::{
     write_request,
 };
 
-/// How often an order is sent while it is refused for a cause that passes.
+/// An order that is refused for a transient reason is abandoned once the job has received this many answers.
 const TRIES_MAX: u32 = 40;
-/// The same if its group or keyspace is missing. That may be created yet, or may be deleted for good.
+/// The limit that replaces `TRIES_MAX` while the order's group or keyspace does not exist. It may still be created, but
+/// it may also have been deleted permanently.
 const TRIES_WHILE_MISSING_MAX: u32 = 20;
 
-/// What is left of one change. Without orders, the operator waits.
+/// The remaining work for one change of replica placement. When no orders are left, the job polls until no change is in
+/// progress.
 #[derive(Clone, Debug)]
 pub struct MoveJob {
-    /// The last one comes first.
+    /// The remaining orders, in reverse order.
     orders: Vec<Order>,
     try_count: u32,
 }
 
 impl MoveJob {
-    /// An order, and then perhaps the cancellation of its change.
+    /// Creates a job that sends `order`. If `cancelled` is given, the job then cancels the change with that cause.
     pub(crate) fn new(order: Order, cancelled: Option<Cause>) -> Self {
         let orders = cancelled.map(Order::Cancel).into_iter().chain([order]);
         Self {
@@ -29,7 +32,8 @@ impl MoveJob {
         }
     }
 
-    /// The pauses differ, so that each errand meets all nodes, and cancellations come at all stages.
+    /// Returns the pause before the next request. The pauses vary, so that each job reaches all nodes, and
+    /// cancellations arrive at all stages of a change.
     pub(crate) fn pause_ns(&self) -> u64 {
         (23 + 17 * u64::from(self.try_count % 7)) * 1_000_000
     }
@@ -41,7 +45,8 @@ impl MoveJob {
         }
     }
 
-    /// What is left after this answer; `None` if nothing. The error says what is wrong with the answer.
+    /// Returns the rest of the job after the answer in `output`, or `None` if the job is done. An error describes what
+    /// is wrong with the answer.
     pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
         use ChangeRefusal::{
             Busy, Down, NoNode, NoQuorum, NoSuchGroup, NoSuchKeyspace, RulesNeeded,

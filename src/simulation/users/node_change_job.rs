@@ -1,4 +1,5 @@
-//! An operator changes the nodes of the cluster, one step after the other.
+//! An operator job that changes the nodes of the cluster in a series of steps. Nodes join, drain, get new addresses,
+//! leave, or are removed.
 
 use crate::network::NetworkSlot;
 use margay_types::Incarnation;
@@ -8,36 +9,37 @@ use margay_wire::admin::{
     Welcome, read_answer, write_request,
 };
 
-/// How often a leave is asked for while the groups refuse it. Some never allow it, because they need all nodes.
+/// How often a step is retried while it is refused because the node's replicas cannot be moved. Some groups need all
+/// nodes, and never allow a node to leave.
 const LEAVE_TRIES_MAX: u32 = 30;
 
-/// One request, which is repeated until it has had its effect.
+/// One request of a node change, which is repeated until it has taken effect.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// Admits the blank node at this place.
+    /// Asks the cluster to admit the blank node in this network slot.
     Join(NetworkSlot, NodeChange),
-    /// Tells it so.
+    /// Passes the cluster's answer to a `Join` on to the new node in this network slot.
     Welcome(NetworkSlot, Welcome),
-    /// Waits while a node has this state.
+    /// Waits for as long as the node with this incarnation (the id of its data directory) has this state.
     Await(Incarnation, NodeState),
-    /// Gives the node at this place new addresses of all nodes.
+    /// Sends the new addresses of all nodes to the node in this network slot.
     Addresses(NetworkSlot, AddressesSet),
-    /// Stops the node at this place, and removes it.
+    /// Stops the node in this network slot, and removes it from the cluster.
     Remove(NetworkSlot, Incarnation),
-    /// Any other change.
+    /// Requests any other change of the nodes.
     Change(NodeChange),
 }
 
-/// The steps that are left.
+/// A job that changes the nodes of the cluster, one step after another.
 #[derive(Clone, Debug)]
 pub struct NodeChangeJob {
-    /// The last one comes first. There is at least one.
+    /// The remaining steps, in reverse order. The list is never empty.
     steps: Vec<Step>,
     try_count: u32,
 }
 
 impl NodeChangeJob {
-    /// These steps, in this order. `None` if there are none.
+    /// Creates a job that performs `steps` in the given order. Returns `None` if there are no steps.
     pub(crate) fn new(mut steps: Vec<Step>) -> Option<Self> {
         steps.reverse();
         let try_count = 0;
@@ -48,7 +50,8 @@ impl NodeChangeJob {
         self.steps.last().expect("there is at least one")
     }
 
-    /// The node that must be asked; `None` for the leader of group 0.
+    /// Returns the network slot of the node that must be asked. Returns `None` if the request is for the leader of
+    /// group 0 (the metadata group).
     pub(crate) fn slot(&self) -> Option<NetworkSlot> {
         match self.step() {
             Step::Welcome(slot, _) | Step::Addresses(slot, _) => Some(*slot),
@@ -67,7 +70,8 @@ impl NodeChangeJob {
         write_request(out, 1, &NodeChangeRequest::Make(change))
     }
 
-    /// What is left after this answer; `None` if nothing. The error says what is wrong with the answer.
+    /// Returns the rest of the job after the answer in `output`, or `None` if the job is done. An error describes what
+    /// is wrong with the answer.
     pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
         let mut next = self.clone();
         let step = next.steps.pop().expect("there is at least one");
@@ -82,7 +86,8 @@ impl NodeChangeJob {
         Ok((!next.steps.is_empty()).then_some(next))
     }
 
-    /// The step that takes the place of one that was answered, if any.
+    /// Returns the step that replaces the answered `step`, which is the same step for a retry. Returns `None` if the
+    /// job moves on to its next step.
     fn evaluate(&self, step: &Step, output: &[u8]) -> Result<Option<Step>, String> {
         let again = Ok(Some(step.clone()));
         if let Step::Welcome(..) = step {
@@ -92,7 +97,8 @@ impl NodeChangeJob {
             };
         }
         if let Step::Addresses(..) = step {
-            // A node that has missed the new rules is dialed by the others.
+            // A node that has missed the upgrade of the cluster refuses the addresses. That is harmless, because the
+            // other nodes dial it.
             return match read_answer::<AddressesSet>(output) {
                 Ok(Ok(()) | Err(NodeRefusal::RulesNeeded)) => Ok(None),
                 other => Err(format!("{other:?}")),

@@ -1,11 +1,14 @@
-//! The operator. It forms the cluster, creates keyspaces, and does the other errands of a run, with the frames that
-//! the command line sends.
+//! The simulated operator. It forms the cluster, creates keyspaces, and performs the other jobs of a run, with the same
+//! frames that the command line sends.
+//!
+//! The operator has one request in flight at a time, each on a new connection. Unless a job names its node, the nodes
+//! are asked round robin. A job that fails returns to the queue, so that it does not block other jobs:
 //!
 //! ```text
-//!   errands, by time   0 ms  0 ms  0 ms  740 ms  2100 ms
-//!                       │
-//!                       └─ asked on a connection of its own ──> done
-//!                                     └─ refused, lost, late ──> again after a pause, behind errands due earlier
+//!   jobs, by due time   0 ms  0 ms  0 ms  740 ms  2100 ms
+//!                        │
+//!                        └─ request ──> done
+//!                              └─ refused, disconnected or timed out ──> queued again, due after a pause
 //! ```
 
 use crate::network::{CloseMode, ConnectionNumber, Network, NetworkSlot, Packet, Transport};
@@ -19,9 +22,10 @@ use std::collections::BTreeMap;
 
 /// How long the operator waits for an answer.
 const TIMEOUT_NS: u64 = 1_500_000_000;
-/// The most that is added to the pause before a refused order is repeated.
+/// The maximum random delay that is added before a failed `Job::Move` is retried.
 const JITTER_NS: u64 = 200_000_000;
-/// After so many failures in a row it skips a node. As many errands as nodes can each meet the wrong one for ever.
+/// After this many consecutive failures, the round robin skips a node. Otherwise, with as many jobs as nodes, each job
+/// could reach the same wrong node forever.
 const FAILURES_PER_SKIP: usize = 500;
 
 /// A connection with a request that has no answer yet.
@@ -33,32 +37,33 @@ struct Call {
     splitter: Splitter,
 }
 
-/// A simulated operator, with one request at a time.
+/// A simulated operator, which has at most one request in flight.
 pub struct Operator {
     slot: NetworkSlot,
     node_count: usize,
     genesis: Vec<u8>,
-    /// The errands to do, by time. Those of the same time keep the order in which they were added.
+    /// The queued jobs, by due time and then in the order in which they were added.
     jobs: BTreeMap<(u64, u64), Job>,
     job_count: u64,
     call: Option<Call>,
     next_node: NetworkSlot,
     failures_in_a_row: usize,
-    /// Whether nodes join and leave. Only then can the voters of group 0 have a quorum while the nodes that can take a
-    /// new group have none.
+    /// Whether nodes join and leave in this run. Only then is it correct that a keyspace is refused for lack of nodes.
+    /// The voters of group 0 (the metadata group) can then have a quorum while too few nodes can take a new group.
     pub(crate) do_nodes_change: bool,
-    /// How often a keyspace was refused for that reason.
+    /// How often a keyspace was refused for lack of nodes, in a run in which nodes join and leave.
     pub lack_count: u64,
-    /// How many changes of options it has seen in force.
+    /// How many changes of a state machine's options the operator has seen take effect.
     pub alter_count: u64,
     /// Keyspaces that were created since this list was last taken.
     pub created: Vec<CreatedKeyspace>,
-    /// An answer that breaks a promise, in words.
+    /// The description of an answer that shows a bug in Margay. It fails the run.
     pub complaint: Option<String>,
 }
 
 impl Operator {
-    /// An operator that first forms a cluster of all nodes.
+    /// Creates an operator whose first jobs form a cluster of the first `node_count` nodes, by sending them `genesis`
+    /// (the encoded initial configuration).
     #[must_use]
     pub fn new(slot: NetworkSlot, node_count: usize, genesis: Vec<u8>) -> Self {
         let mut operator = Self {
@@ -82,30 +87,32 @@ impl Operator {
         operator
     }
 
-    /// Its place in the network.
+    /// Returns the operator's slot in the simulated network.
     #[must_use]
     pub const fn slot(&self) -> NetworkSlot {
         self.slot
     }
 
-    /// From now on it asks so many nodes in turn: there are more than the founders.
+    /// Makes the operator spread its requests over the first `node_count` nodes. Call this if the run has more nodes
+    /// than those that found the cluster.
     pub fn ask_all_of(&mut self, node_count: usize) {
         self.node_count = node_count;
     }
 
-    /// The errand whose answer it waits for.
+    /// Returns the job whose request is in flight.
     #[must_use]
     pub fn current_job(&self) -> Option<&Job> {
         self.call.as_ref().map(|call| &call.job)
     }
 
-    /// Adds an errand, to be done at this time or later.
+    /// Adds a job that is due at the virtual time `at_ns`.
     pub fn add(&mut self, at_ns: u64, job: Job) {
         self.job_count += 1;
         self.jobs.insert((at_ns, self.job_count), job);
     }
 
-    /// Waits no longer for new replicas of this group, which any change of members may include.
+    /// Drops the queued jobs that could wait forever if this group cannot get a new replica. These are the group's own
+    /// replacements and limit changes, and all moves and node changes, which may involve any group.
     pub fn give_up_replacing(&mut self, group: GroupId) {
         let is_meant = |job: &Job| {
             matches!(job, Job::Replace(it) if it.group == group)
@@ -115,24 +122,24 @@ impl Operator {
         self.jobs.retain(|_, job| !is_meant(job));
     }
 
-    /// Drops the errand for which it has just dialed.
+    /// Drops the job for which `act` has just opened a connection, and closes that connection.
     pub fn withdraw(&mut self, now_ns: u64, network: &mut Network) {
         self.hang_up(now_ns, network);
     }
 
-    /// Whether all errands are done.
+    /// Returns whether all jobs are done.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.jobs.is_empty() && self.call.is_none()
     }
 
-    /// The errands that are not done.
+    /// Returns the jobs that are not done, beginning with the job whose request is in flight.
     pub fn unfinished_jobs(&self) -> Vec<&Job> {
         let current_job = self.call.iter().map(|call| &call.job);
         current_job.chain(self.jobs.values()).collect()
     }
 
-    /// When it must act next; `None` if all errands are done.
+    /// Returns the virtual time at which `act` must be called next, or `None` if all jobs are done.
     #[must_use]
     pub fn next_event_ns(&self) -> Option<u64> {
         match &self.call {
@@ -141,7 +148,8 @@ impl Operator {
         }
     }
 
-    /// Sends the next request, if one is due. Returns the connection and the node that it dialed.
+    /// Handles the timeout of the current request, and opens a connection for the next job if one is due. Returns that
+    /// connection and the slot of the dialed node. The request is sent once the connection is established.
     pub fn act(
         &mut self,
         now_ns: u64,
@@ -183,7 +191,8 @@ impl Operator {
             if self.failures_in_a_row.is_multiple_of(FAILURES_PER_SKIP) {
                 self.next_node = (self.next_node + 1) % self.node_count;
             }
-            // At an equal pace, two orders for one keyspace would undo each other before either is confirmed.
+            // With equal pauses, two orders for the same keyspace would keep undoing each other before either is
+            // confirmed.
             let jitter_ns = match matches!(job, Job::Move(_)) {
                 true => Random::new(self.job_count).below(JITTER_NS),
                 false => 0,
@@ -192,7 +201,7 @@ impl Operator {
         }
     }
 
-    /// Takes in what arrived on a connection.
+    /// Handles a packet that arrived on one of the operator's connections.
     pub fn on_arrival(
         &mut self,
         now_ns: u64,
@@ -221,7 +230,7 @@ impl Operator {
                     let answer = response(frame.body).map(|response| response.answer);
                     output = match answer {
                         Ok(Answer::Done(output)) => Some(Some(output.to_vec())),
-                        // Another errand has deleted the group, so there is nothing left to replace.
+                        // Another job has deleted the group, so there is nothing left to replace.
                         Ok(Answer::Refused(Refusal::NotFound))
                             if matches!(call.job, Job::Replace(_)) =>
                         {

@@ -1,4 +1,7 @@
-//! A machine that answers like `bench`, and also publishes events and sets timers. The bytes of a command decide which.
+//! A test state machine that exercises events, timers and paused callbacks.
+//!
+//! It counts commands and answers like the machine `bench`. In addition, a command may publish events, or set or cancel
+//! a timer. The hash of the command's bytes selects that side effect, so that the checker can predict it.
 
 use margay_machine::{
     Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Machine, Residual, SessionChange,
@@ -8,23 +11,23 @@ use margay_resources::bench::{self, Append, Appended, GrandTotal, Mine, Tally, T
 use margay_types::Random;
 use std::time::Duration;
 
-/// Its name in the registry.
+/// The name of the `Publisher` machine in the registry.
 pub const PUBLISHER: &str = "herald";
 
-/// Whether a repeating timer cancels itself at this index, so that a run comes to an end. With one divisor alone, a
-/// steady rhythm of entries could miss it for ever.
+/// Returns whether a repeating timer cancels itself when it fires at this log index. Timers must stop so that a run can
+/// end. With a single divisor, a regular pattern of entries could miss its multiples forever.
 pub(crate) fn is_last_repeat(index: u64) -> bool {
     index.is_multiple_of(3) || index.is_multiple_of(101)
 }
 
-/// What a command does besides counting.
+/// The effect that a command has in addition to being counted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SideEffect {
-    /// So many events for its own session.
+    /// Publishes this many events to the command's own session.
     PublishToSession(u64),
-    /// One event for all.
+    /// Publishes one event to all sessions.
     PublishToAll,
-    /// Sets the timer with this number: delay and period in milliseconds.
+    /// Sets a timer. The fields are the timer's number, its delay, and its optional period, both in milliseconds.
     SetTimer(u64, u64, Option<u64>),
     CancelTimer(u64),
 }
@@ -34,7 +37,7 @@ impl SideEffect {
         let mut random = Random::new(bench::next_hash(0, payload));
         let (timer, after_ms, period_ms) = (random.below(24), random.below(900), random.below(200));
         match random.below(300) {
-            // Two of these are more than a session may have pending.
+            // Two such commands publish more events than a session may have pending.
             0 | 1 => Self::PublishToSession(700),
             2..150 => Self::PublishToSession(random.below(3)),
             150..240 => Self::PublishToAll,
@@ -44,10 +47,12 @@ impl SideEffect {
     }
 }
 
-/// An event: its cause, and two numbers.
+/// An event: a letter for its cause, and two numbers that depend on the cause. The causes are a session change (`s`), a
+/// timer (`t`), and a command that publishes to its own session (`o`) or to all sessions (`a`).
 pub(crate) type EventPayload = (char, u64, u64);
 
-/// The option that makes it pause: any byte. The default has none, so that old seeds keep their entries.
+/// The machine's option that makes some callbacks pause, and continue in a later call. Any non-empty encoding turns it
+/// on. The default is encoded as no bytes, so that saved seeds still produce the same log entries.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PauseOption(bool);
 
@@ -63,17 +68,19 @@ impl Encode for PauseOption {
     }
 }
 
-/// Whether a machine pauses, and how often the present callback has.
+/// Whether the machine pauses at all, and how often the current callback has paused so far.
 #[derive(Debug, Default)]
 struct PauseState {
     is_on: bool,
     count: u64,
 }
 
-/// What a pause adds to the total until the next call. A query or a checkpoint that saw it would be wrong.
+/// A marker bit that is set in the total while a callback is paused. No query or checkpoint may see the machine in that
+/// state, and the marker makes it visible if one does.
 const HALF_DONE: u64 = 1 << 40;
 
-/// The number of all commands, and count and hash of those of each session.
+/// The test machine with events and timers. Its state is the total number of commands, and the count and hash of each
+/// session's commands.
 #[derive(Debug, Default)]
 pub struct Publisher(u64, shared::Map<u64, (u64, u64)>, PauseState);
 operations! { Publisher { command 1 Append<'_>; query 1 Mine; query 2 Total; residual } }
@@ -81,7 +88,8 @@ operations! { Publisher { command 1 Append<'_>; query 1 Mine; query 2 Total; res
 const FITS: &str = "events are small, and timers are few";
 
 impl Publisher {
-    /// Some entries pause up to 20 times. Returns whether this call has.
+    /// Pauses the current callback if it should pause once more, and returns whether it did. If the option is on, the
+    /// callbacks of some entries pause up to 19 times.
     fn pauses(&mut self, context: &mut Context<Self>) -> bool {
         let Self(total, _, PauseState { is_on, count }) = self;
         let wanted = Random::new(context.index().number())

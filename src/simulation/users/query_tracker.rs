@@ -1,11 +1,17 @@
-//! The queries of one client, and the oldest state that each may see.
+//! Sends the queries of one simulated client, and checks that no answer comes from too old a state.
+//!
+//! Each answer names the log index of the state that it saw. That index must reach these lower bounds:
 //!
 //! ```text
-//!   any query           the tokens that the client was given
-//!   in a session        what that session had seen when it asked, and every answer to a query before this one's
-//!   with a bound        what any client had seen that long before
-//!   the strong levels   what any client had seen when it asked
+//!   every query                the tokens that the client has taken
+//!   a query in a session       what the session had seen when the query was sent,
+//!                              and the session's previous answer to a query
+//!   with a staleness bound     what any client had seen that long before the query was sent
+//!   at a linearizable level    what any client had seen when the query was sent
 //! ```
+//!
+//! A *token* passes a position in a group's log from one client to another, so that the second client reads nothing
+//! older than the first has seen. Simulated clients exchange tokens through the shared `History`.
 
 use crate::users::deliveries::Delivery;
 use crate::users::history::{AnsweredQuery, ClientQuery, History};
@@ -21,18 +27,19 @@ use std::collections::BTreeMap;
 struct PendingQuery {
     session: Option<(SessionKey, SessionId)>,
     group: GroupId,
-    /// `None` if it asks whether the group has reached the index of a token.
+    /// The query, or `None` for a request that asks whether the group has reached the index of a token.
     kind: Option<ClientQuery>,
     level: QueryLevel,
-    /// The oldest state that it may see, and why.
+    /// The lowest index that the query may see, and the reason for that bound.
     at_least: (Index, &'static str),
-    /// The newest command of the session. The query must see its effect.
+    /// The number of the session's newest unanswered command when the query was sent, or 0. A query in the session must
+    /// see the effect of that command, unless its level is `Causal`.
     issued: SequenceNumber,
-    /// Whether its session read at a follower when it asked.
+    /// Whether the query was sent to a follower at which its session was reading.
     is_at_follower: bool,
 }
 
-/// What a client has asked, and the tokens that it has taken.
+/// The unanswered queries of a client, and the highest token that the client has taken for each group.
 #[derive(Debug)]
 pub(crate) struct QueryTracker {
     random: Random,
@@ -51,7 +58,8 @@ impl QueryTracker {
         }
     }
 
-    /// Takes the newest token of a group, if there is one. Sometimes a replica is asked whether its index exists.
+    /// Takes the token that was last published for a group, if there is one. Sometimes also asks a replica whether the
+    /// group has reached the token's index.
     pub(crate) fn take_token(
         &mut self,
         protocol: &mut Protocol,
@@ -81,7 +89,7 @@ impl QueryTracker {
         }
     }
 
-    /// Asks the group of a session something, in that session or without one.
+    /// Sends a random query to the group of `session`, either in that session or without a session.
     pub(crate) fn ask(
         &mut self,
         protocol: &mut Protocol,
@@ -137,7 +145,7 @@ impl QueryTracker {
         self.pending.insert(key, query);
     }
 
-    /// Checks an answer. A refusal promises nothing.
+    /// Checks the answer to a query against its lower bounds, and records it. A refused query is not checked.
     pub(crate) fn on_answer(
         &mut self,
         key: QueryKey,
@@ -196,17 +204,18 @@ impl QueryTracker {
         self.pending.remove(&key);
     }
 
-    /// The queries without an answer, in words, each with its group.
+    /// Returns the group and a description of each unanswered query.
     pub(crate) fn unanswered(&self) -> impl Iterator<Item = (GroupId, String)> {
         let pending = self.pending.values();
         pending.map(|query| (query.group, format!("{query:?} is unanswered")))
     }
 }
 
-/// Leaves a client's position in a group for the others.
+/// Publishes the client's position in a group as a token that any client can take.
 ///
 /// # Errors
-/// The position is behind an index that the client has seen.
+/// Fails if the protocol has no position for the group, or a position below `seen`, which is an index that the client
+/// has seen.
 pub(crate) fn give_token(
     protocol: &Protocol,
     group: GroupId,

@@ -1,16 +1,20 @@
-//! How the sessions of a client stand, as far as its application is told: open or suspended, and where they read.
+//! Tracks what a client's application knows about its sessions: whether each is open or suspended, and at which node it
+//! reads.
 //!
-//! Whether a session expired while it counted as open is known only from the log (`checkers::replay`).
+//! A client *suspends* a session when the group has not confirmed the session for so long that it may expire. Until
+//! then, the application may rely on the session, for example on its locks. This file records these periods. Only the
+//! log shows whether a session expired during one of them, so `checkers::replay` checks that.
 
 use crate::users::client_variation::DriftingClock;
 use crate::users::history::History;
 use crate::users::workload::ClientSession;
 use margay_client::Protocol;
 
-/// Takes the changes that a protocol reports.
+/// Updates `sessions` with the changes that the protocol reports, and records in `history` until when each session
+/// counts as open.
 ///
 /// # Errors
-/// A session is suspended, or open again, and the application was not told.
+/// Fails if a session was suspended or resumed, but the protocol did not report the change.
 pub(crate) fn sync_session_status(
     protocol: &mut Protocol,
     sessions: &mut [ClientSession],

@@ -1,4 +1,5 @@
-//! What one client does: it opens sessions, submits commands, asks queries, and sometimes closes a session.
+//! The workload of a simulated client: its parameters, its random commands and queries, and the state with which each
+//! session checks the answers to its commands.
 
 use crate::users::deliveries::Delivery;
 use crate::users::history::History;
@@ -12,20 +13,21 @@ use margay_types::{GroupId, Index, NodeId, Random, SequenceNumber, SessionId};
 use margay_wire::client::QueryLevel;
 use std::collections::VecDeque;
 
-/// One command out of this many names an operation that no machine has. It is refused, and its number is skipped.
+/// One command in this many names an operation that no machine has. Such a command is refused, and its sequence number
+/// is skipped.
 const UNKNOWN_OPERATION_EVERY: u64 = 64;
 const UNKNOWN_OPERATION: u16 = 77;
 
-/// The machine that a group runs.
+/// The kind of state machine that a group runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MachineKind {
     /// The machine `bench`, which counts bytes.
     Bench,
     /// The machine `map`, which stores keys and values.
     Map,
-    /// Like `bench`, with events and timers.
+    /// The test machine that answers like `bench`, and also has events and timers.
     Publisher,
-    /// A machine that keeps entries.
+    /// A test machine that keeps log entries as part of its state.
     Keeper(Keeper),
 }
 
@@ -45,23 +47,24 @@ pub struct WorkloadOptions {
     pub client_count: usize,
     /// How many sessions a client has at a time.
     pub sessions_per_client: usize,
-    /// Most commands under way in one session.
+    /// The maximum number of unanswered commands in one session.
     pub in_flight_max: usize,
     /// Shortest pause between two actions of a client.
     pub think_ns_min: u64,
     /// Longest pause between two actions of a client.
     pub think_ns_max: u64,
-    /// How many of 1000 actions close a session.
+    /// The chance, in thousandths, that an action closes a session.
     pub close_permille: u64,
-    /// How many of 1000 actions send again what is under way.
+    /// The chance, in thousandths, that an action resends a session's unanswered commands, if it does not close the
+    /// session.
     pub repeat_permille: u64,
-    /// How many of 1000 actions are queries.
+    /// The chance, in thousandths, that an action sends queries, if it neither closes a session nor resends commands.
     pub query_permille: u64,
     /// How many keys the commands of a `map` use.
     pub key_count: u64,
-    /// Most bytes of padding in a command.
+    /// The maximum number of padding bytes in a command.
     pub filler_bytes_max: u64,
-    /// How many connections a client has to each node.
+    /// How many connections a client has to each shard of a node.
     pub connections_per_node: u16,
     /// The timeout of all sessions, in milliseconds.
     pub session_timeout_ms: u32,
@@ -70,15 +73,16 @@ pub struct WorkloadOptions {
 /// A command that has no answer yet.
 #[derive(Clone, Debug)]
 pub struct PendingCommand {
-    /// Its number within the session, from 1.
+    /// The number of the command within its session, from 1.
     pub sequence: SequenceNumber,
     /// The command as it was submitted.
     pub command: ClientCommand,
-    /// The highest index that any answer had shown when it was submitted. Its own index must be higher.
+    /// The highest log index that any answer had shown when the command was submitted. The command's own index must be
+    /// higher.
     pub floor: Index,
-    /// When it was submitted, in virtual time.
+    /// The virtual time at which the command was submitted.
     pub at_ns: u64,
-    /// Whether its level is `Linearizable`.
+    /// Whether the command has the level `Linearizable`, and so waits until sessions have received its events.
     pub is_linearizable: bool,
 }
 
@@ -87,52 +91,56 @@ pub struct PendingCommand {
 pub struct ClientSession {
     /// Identifies the session in the client's protocol.
     pub key: SessionKey,
-    /// The group that it belongs to.
+    /// The group that the session belongs to.
     pub group: GroupId,
-    /// The machine of that group.
+    /// The kind of state machine that the session's group runs.
     pub machine: MachineKind,
-    /// Where it wants to read, and how it is renewed.
+    /// Where the session prefers to read, and how it is renewed.
     pub strategy: Strategy,
-    /// The node at which it reads now, if that is not the leader's.
+    /// The node at which the session currently reads, or `None` if it reads at the leader.
     pub reads_at: Option<NodeId>,
-    /// When it is suspended unless it is confirmed again, by the clock of its client.
+    /// The time, by the client's clock, at which the client suspends the session unless the group confirms it again. A
+    /// suspended session may expire at any moment.
     pub suspension_ns: u64,
-    /// Whether the application was told that it is suspended.
+    /// Whether the application was notified that the session is suspended.
     pub is_suspended: bool,
     /// The id from the server; `None` until the session is open.
     pub id: Option<SessionId>,
-    /// Whether the client has asked to close it.
+    /// Whether the client has asked to close the session.
     pub is_closing: bool,
-    /// The commands under way, in the order of their numbers.
+    /// The unanswered commands, in the order of their sequence numbers.
     pub submitted: VecDeque<PendingCommand>,
     /// The highest index in any answer or event of this session.
     pub seen: Index,
-    /// The index of its last query that was answered.
+    /// The log index that the session's last answered query saw.
     pub last_query: Index,
-    /// The index of its last command that was done.
+    /// The log index of the session's last command that was applied and answered.
     pub last_command: Index,
-    /// For each query above `Causal` that was answered: the newest command that it had to see, and the index it saw.
+    /// For each answered query with a level above `Causal`: the newest command that the query had to see, and the index
+    /// that it saw. `on_done` checks later answers to commands against these pairs.
     pub promised: Vec<(SequenceNumber, Index)>,
-    /// For `bench`: how many commands were done.
+    /// The number of this session's commands that the machine `bench` must have counted.
     pub count: u64,
-    /// For `bench`: the hash over these commands.
+    /// The hash that the machine `bench` must have computed over this session's commands.
     pub hash: u64,
 }
 
 impl ClientSession {
-    /// Whether its client can tell how it stands.
+    /// Returns whether the client renews this session through the log, and therefore knows whether it is open or
+    /// suspended.
     pub(crate) fn is_renewed(&self) -> bool {
         self.strategy.renewal.is_some() || self.strategy.read_at != ReadAt::Leader
     }
 
-    /// Notes what the application has got, if its machine has events.
+    /// Records an event or answer that the application has received, if the session's machine publishes events.
     pub(crate) fn note_delivery(&self, history: &mut History, delivery: Delivery) {
         if let (MachineKind::Publisher, Some(id)) = (self.machine, self.id) {
             history.deliveries(self.group).note(id, delivery);
         }
     }
 
-    /// A command was applied, and has no output. That is right only if its session ended while it waited for receipts.
+    /// Handles a command that was applied but has no output. That is correct only if the session ended while a
+    /// `Linearizable` command was waiting for the receipt of its events. For any other command, this fails with `why`.
     pub(crate) fn on_no_output(
         &mut self,
         sequence: SequenceNumber,
@@ -151,7 +159,7 @@ impl ClientSession {
         Ok(())
     }
 
-    /// A session that is not open yet.
+    /// Creates the state of a session that is not open yet.
     #[must_use]
     pub fn new(
         key: SessionKey,
@@ -178,10 +186,11 @@ impl ClientSession {
         }
     }
 
-    /// Removes the command that completes now. Commands complete in order.
+    /// Removes and returns the pending command with this number. Commands must complete in the order of their
+    /// submission.
     ///
     /// # Errors
-    /// The command is not the next one under way.
+    /// Fails if the command is not the oldest pending command.
     pub fn take_submitted(&mut self, sequence: SequenceNumber) -> Result<PendingCommand, String> {
         match self.submitted.pop_front() {
             Some(submitted) if submitted.sequence == sequence => Ok(submitted),
@@ -193,10 +202,11 @@ impl ClientSession {
         }
     }
 
-    /// Checks the index of a command that was done, and its output as far as this session can predict it.
+    /// Checks the log index of an answered command, and its output as far as this session can predict it.
     ///
     /// # Errors
-    /// A promise that is broken, in words.
+    /// Fails if the index is not above that of the session's previous command, or if a later query has missed the
+    /// command. Also fails if the output of `bench` shows that a command was lost, duplicated or reordered.
     pub fn on_done(
         &mut self,
         submitted: &PendingCommand,
@@ -237,10 +247,10 @@ impl ClientSession {
     }
 }
 
-/// Reads the count, the hash and the total from an output of `bench`.
+/// Decodes the count, the hash and the total from an output of the machine `bench`.
 ///
 /// # Errors
-/// The bytes are not an output of `bench`.
+/// Fails if `output` does not have 24 bytes.
 pub fn bench_output(output: &[u8]) -> Result<(u64, u64, u64), String> {
     let numbers: Vec<u64> = output
         .chunks_exact(8)
@@ -252,7 +262,7 @@ pub fn bench_output(output: &[u8]) -> Result<(u64, u64, u64), String> {
     }
 }
 
-/// Draws the next command of a session. `number` makes it differ from all other commands.
+/// Draws the next command of a session. `number` is put into the command's value to make the value unique.
 pub fn draw_command(
     random: &mut Random,
     machine: MachineKind,
@@ -300,7 +310,8 @@ fn draw_key(random: &mut Random, options: &WorkloadOptions) -> Vec<u8> {
     format!("key-{}", random.below(options.key_count.max(1))).into_bytes()
 }
 
-/// The command with this number, if it is one that every machine refuses.
+/// Returns a command that every machine refuses, for one `number` in every `UNKNOWN_OPERATION_EVERY`. Returns `None`
+/// for all other numbers.
 #[must_use]
 pub fn unknown_command(number: u64) -> Option<(OperationId, ClientCommand)> {
     let is_unknown = number % UNKNOWN_OPERATION_EVERY == UNKNOWN_OPERATION_EVERY - 1;
@@ -308,7 +319,7 @@ pub fn unknown_command(number: u64) -> Option<(OperationId, ClientCommand)> {
     is_unknown.then_some((OperationId::new(UNKNOWN_OPERATION), command))
 }
 
-/// Draws a query. Returns its operation, its bytes, the question in them, and the consistency level.
+/// Draws a query. Returns its operation id, its encoded bytes, its decoded form, and its consistency level.
 pub fn draw_query(
     random: &mut Random,
     machine: MachineKind,

@@ -1,5 +1,15 @@
-//! The adversary that brings about a succession of leaders: it watches the replicas, and cuts paths and power at the
-//! right moments. Its acts are in `faults::succession`.
+//! Forces a *succession* of leaders that makes a follower replace an entry with an entry of a lower term.
+//!
+//! Random faults rarely cause that. So this adversary watches the replicas of a group on five nodes, and acts at the
+//! right moments:
+//!
+//! 1. It isolates the first leader while that leader has an entry that no other replica has.
+//! 2. When a second leader is elected, it lets that leader reach only one follower.
+//! 3. When the follower has the second leader's entry, it isolates the second leader and reconnects the first.
+//! 4. When the first leader's older entry has replaced that entry, it crashes the follower, either at once or after the
+//!    write is durable.
+//!
+//! `faults::succession` defines the stages, and has a diagram.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::faults::succession::{Participants, Succession, SuccessionStage};
@@ -9,7 +19,7 @@ use margay_engine::shard::ReplicaView;
 use margay_types::{GroupId, Index, Term};
 
 const MS: u64 = 1_000_000;
-/// How long the adversary waits for its next act. Then it gives up.
+/// How long the adversary waits to reach its next stage before it gives up.
 const TIMEOUT_NS: u64 = 4_000 * MS;
 /// How many members the group must have.
 const MEMBERS: usize = 5;
@@ -25,7 +35,8 @@ impl World {
         });
     }
 
-    /// Moves on to the next act if the moment has come. Runs after each step of the world.
+    /// Moves the adversary to its next stage if the condition for that stage holds. Called after each step of the
+    /// world.
     pub(crate) fn advance_succession(&mut self) {
         let Some(succession) = &self.succession else {
             return;
@@ -72,7 +83,7 @@ impl World {
         }
     }
 
-    /// Opens the paths that the adversary cut, and ends it.
+    /// Stops the adversary, and restores the network paths that it has cut.
     pub(crate) fn end_succession(&mut self) {
         self.heal_succession_cuts();
         self.succession = None;
@@ -111,7 +122,7 @@ impl World {
         SuccessionStage::Alone(participants)
     }
 
-    /// The leader of the group in a later term, if there is one.
+    /// Returns the node that leads the group in a term after `term`, if there is one.
     fn leader_after(&self, group: GroupId, term: Term) -> Option<NetworkSlot> {
         (0..self.nodes.len()).find(|slot| {
             let view = self.replica(*slot, group);
@@ -119,8 +130,8 @@ impl World {
         })
     }
 
-    /// Leaves the second leader connected to the follower only. If the planned follower was elected itself, another
-    /// node takes its part.
+    /// Leaves the second leader connected only to the follower. If the planned follower was itself elected, another
+    /// node becomes the follower.
     fn cut_to_follower(
         &mut self,
         mut participants: Participants,

@@ -1,8 +1,11 @@
-//! Bits flip on the disk of one node, and its next process finds them.
+//! Flips a bit in the log on one node's disk, so that the node finds the damage when it restarts.
 //!
-//! Only what a later batch covers can be told from a torn write. So the bit is drawn first, and flips a little later
-//! if it is covered by then. The other nodes are well at that moment: with two damaged ones, an operator may have to
-//! decide.
+//! The log is written in batches. Recovery can distinguish a damaged batch from a torn write only if a later batch
+//! *covers* it, which means that the later batch records it as durable. So the position is chosen first, and the bit
+//! flips a little later if its batch is covered by then.
+//!
+//! A bit flips only while all nodes are healthy, because a group with two damaged replicas may need an operator's
+//! decision.
 
 use crate::disk::VirtualDisk;
 use crate::disk::fault::{CrashLoss, CrashOutcome};
@@ -17,14 +20,15 @@ use std::path::Path;
 
 const MS: u64 = 1_000_000;
 
-/// Bytes that are in use if one of them is not zero.
+/// The size of a *line*, the unit in which the position of a flip is chosen. A line counts as used if any of its bytes
+/// is not zero.
 const LINE_BYTES: usize = 32;
 
-/// No simulated log has a segment with a greater number.
+/// The highest segment number that a simulated log can have.
 const SEGMENT_NUMBER_MAX: u32 = 256;
 
 impl World {
-    /// Chooses a bit of a log.
+    /// Chooses a used range of bytes in one of this node's logs, and schedules a bit flip in that range.
     pub fn plan_flip(&mut self, slot: NetworkSlot) {
         let disk = self.nodes[slot].disk.clone();
         let shard = self.random.below(u64::from(self.nodes[slot].shard_count));
@@ -54,7 +58,8 @@ impl World {
         }
     }
 
-    /// Flips the bit while the node is down, if the line is still there and all nodes are well.
+    /// Crashes the node, and flips a bit of the planned line while the node is down. Does nothing unless all nodes are
+    /// healthy, the line is unchanged, and its batch is covered.
     pub(crate) fn flip(&mut self, flip: &PlannedFlip) {
         let are_healthy = self.nodes.iter().all(|node| node.is_healthy());
         let bytes = self.nodes[flip.slot].disk.bytes(&flip.path);
@@ -82,7 +87,8 @@ impl World {
     }
 }
 
-/// Does a later batch cover the one with this line? A node that was paused may have written none.
+/// Returns whether a later batch covers the batch that contains the planned line. A node that was paused may not have
+/// written a later batch. Also returns `true` if the line is in no batch.
 fn is_covered(disk: &VirtualDisk, flip: &PlannedFlip) -> bool {
     let headers = |path: &Path| -> Vec<BatchHeader> {
         let bytes = disk.bytes(path).unwrap_or_default();

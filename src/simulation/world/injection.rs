@@ -1,4 +1,5 @@
-//! Injects faults into the world, and repairs them.
+//! Injects the faults of a run's random schedule into the simulated world. Most faults also schedule the action that
+//! repairs them later.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome, Fault, FaultPlan};
 use crate::faults::schedule::{FaultKind, FaultSchedule, calm_network};
@@ -9,15 +10,16 @@ use margay_engine::limits::MemoryUse;
 use std::time::Duration;
 
 const MS: u64 = 1_000_000;
-/// Long enough for a node to begin to repack.
+/// How long memory stays fragmented. This is long enough for a node to begin rebuilding its states to defragment them.
 const HOLES_NS: u64 = 6_000 * MS;
-/// The memory of a node that is short of it.
+/// The memory limit of a node during a memory shortage.
 const MEMORY_BYTES: u64 = 100_000_000;
-/// What it uses then: low, full, with room for small states only, and exhausted.
+/// The amounts of memory that a node may be using during a shortage. They range from low memory, through full memory
+/// and space for small states only, to exhausted memory.
 const USED_BYTES: [u64; 5] = [85_000_000, 91_000_000, 93_990_000, 95_000_000, 99_000_000];
 
 impl World {
-    /// Carries out the repairs and faults whose time has come.
+    /// Carries out the scheduled actions and the faults that are due.
     pub(crate) fn inject(&mut self) {
         while let Some(entry) = self.scheduled.first_entry() {
             let (at_ns, _) = *entry.key();
@@ -59,16 +61,16 @@ impl World {
         }
     }
 
-    /// Gives a disk room again. Errors in the rest of this life are excused, because they may still come from the full
-    /// disk.
+    /// Gives a node's disk free space again. If the disk was full, failures of the current process remain excused,
+    /// because the full disk may still be their cause.
     pub(crate) fn restore_disk_space(&mut self, slot: NetworkSlot) {
         let node = &mut self.nodes[slot];
         node.disk.set_capacity_bytes(1 << 30);
         node.is_disk_faulty |= std::mem::take(&mut node.is_disk_full);
     }
 
-    /// Ends all faults, and repairs what is broken. Planned flips and power cuts come at once, so a node that was well
-    /// before may be damaged afterwards.
+    /// Ends all faults, and repairs their effects. All scheduled actions run at once. That includes planned bit flips
+    /// and power cuts, so a node that was healthy before may be damaged afterwards.
     pub fn heal(&mut self) {
         self.schedule = FaultSchedule::none();
         self.succession = None;
@@ -164,7 +166,7 @@ impl World {
     }
 
     fn fragment_memory(&mut self) {
-        // So little that the usual states do not count as tiny.
+        // The limit is this small so that the usual states are large enough, relative to it, to be defragmented.
         let memory = MemoryUse::new(770_000, 1_000_000).with_holes(500_000);
         for slot in 0..self.nodes.len() {
             self.nodes[slot].disk.set_memory(Some(memory));
@@ -186,7 +188,7 @@ impl World {
         }
     }
 
-    /// Makes every disk hang in its next operation, and cuts the power while it hangs.
+    /// Makes the next operation of every disk hang, and schedules a power cut for each node while its disk hangs.
     fn hang_disks_then_cut_power(&mut self, long_ns: u64) {
         for slot in 0..self.nodes.len() {
             let next = self.nodes[slot].disk.operation_count();
@@ -208,7 +210,8 @@ impl World {
         }
     }
 
-    /// The paths between a node and most of the others, in both directions.
+    /// Returns the network paths, in both directions, between a node and some other nodes. Each other node is chosen
+    /// with a chance of three in four.
     fn paths_to_some(&mut self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
         let mut paths = Vec::new();
         for other in (0..self.nodes.len()).filter(|other| *other != slot) {
@@ -219,7 +222,7 @@ impl World {
         paths
     }
 
-    /// The paths between a node and all clients and the operator, in both directions.
+    /// Returns the network paths, in both directions, between a node and all clients and the operator.
     fn paths_to_clients(&self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
         let nodes = self.nodes.len();
         let others = nodes..=nodes + self.clients.len();
@@ -228,7 +231,7 @@ impl World {
             .collect()
     }
 
-    /// The path from a node to one other node. Empty if the node itself was drawn.
+    /// Returns the network path from a node to a random node. The result is empty if the node itself was drawn.
     fn path_to_one(&mut self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
         let other = self.draw_node();
         let path = (other != slot).then_some((slot, other));

@@ -1,11 +1,13 @@
-//! The world: everything that a run consists of, and everything that happens in it from one event to the next.
+//! The simulated world: all state of a run, and the steps that advance it from one event to the next.
 //!
 //! ```text
-//!   steps ──┬── traffic      what nodes send and receive
-//!           ├── users        the operator and the clients act ──> machines
-//!           ├── injection    faults and repairs ──> adversary, flips
-//!           ├── turns        nodes run, and checkers look
-//!           └── world        the state, below all of them
+//!   steps ──┬── traffic      delivers packets, and connects the nodes to each other
+//!           ├── users        lets the operator and the clients act
+//!           │     └── node_changes       stops and restarts nodes for the operator's jobs
+//!           ├── injection    injects faults, and repairs them
+//!           │     └── adversary, flips   faults that need precise timing
+//!           ├── turns        runs the nodes, and then the checkers
+//!           └── world        the state that all these modules work on
 //! ```
 
 pub(crate) mod adversary;

@@ -1,4 +1,5 @@
-//! What happens to the machines of nodes while an operator changes the nodes of the cluster.
+//! Applies the physical side of the operator's node changes. A node that gets a new address is restarted, and a node
+//! that is removed is powered off.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::network::{CloseMode, NetworkSlot};
@@ -7,15 +8,17 @@ use crate::users::node_change_job::Step;
 use crate::world::world::World;
 use margay_wire::admin::{AddressesSet, NodeChange};
 
-/// How long a machine is off that gets another address.
+/// How long a node is down when it moves to another address.
 const MOVING_NS: u64 = 50_000_000;
-/// How long a machine stays off that is being removed. It comes back, and must find that it is gone.
+/// How long a node that is being removed stays down. It then restarts, and must find out that it was removed.
 const DEAD_NS: u64 = 1_500_000_000;
 
 impl World {
-    /// Whether the step would take a node away for good while a group may lack another voter: one that is replaced,
-    /// damaged or fenced. Together they can be its majority. A removal is the last step, so nothing else is lost if
-    /// it is left out.
+    /// Returns whether `step` would remove a node while a group may already be missing another voter, because that
+    /// voter is being replaced, is damaged, or has forgotten entries. The two voters together could be the group's
+    /// majority.
+    ///
+    /// The caller then drops the whole job. No other step is lost, because a removal is always the last step.
     pub(crate) fn is_second_fault(&self, step: &Step) -> bool {
         let Step::Remove(_, incarnation) = step else {
             return false;
@@ -25,13 +28,14 @@ impl World {
         !self.dismissed.contains(incarnation) && (replaces || self.has_damaged_node())
     }
 
-    /// Whether a node may have lost something that it has not got back yet.
+    /// Returns whether a node has had a bit flip or a disk rollback, and is not healthy at the moment.
     pub(crate) fn has_damaged_node(&self) -> bool {
         let mut nodes = self.nodes.iter();
         nodes.any(|it| (it.is_flipped || it.is_rolled_back) && !it.is_healthy())
     }
 
-    /// Prepares the machines for a step of the operator. It is called again for each repeat of the step.
+    /// Stops or restarts the nodes that the operator's `step` affects, and records which nodes are expected to exit.
+    /// Called again for each retry of the step.
     pub(crate) fn prepare_for(&mut self, step: &Step) {
         match step {
             Step::Addresses(_, AddressesSet(moved)) | Step::Change(NodeChange::Move(moved)) => {
@@ -59,7 +63,7 @@ impl World {
         }
     }
 
-    /// Ends the connections of a node to peers that it does not want any more.
+    /// Closes a node's connections to the peers that its shards no longer want to reach.
     pub(crate) fn drop_unwanted(&mut self, slot: NetworkSlot) {
         let wanted = self.nodes[slot].wanted();
         for ((shard, peer), connection) in self.nodes[slot].sockets.peers() {

@@ -1,22 +1,26 @@
-//! The steps of a world, from one event to the next.
+//! Advances the simulated world from one event to the next. Each step does the following:
 //!
-//! ```text
-//!   step   time moves to the next event
-//!          what arrives is delivered   operator, clients   faults   turns of the nodes   dials
-//! ```
+//! 1. It moves the virtual time to the next event.
+//! 2. It delivers the packets that arrive.
+//! 3. It lets the operator and then the clients act.
+//! 4. It injects faults and repairs.
+//! 5. It runs each node that has work.
+//! 6. It opens missing connections between nodes.
+//! 7. It advances the adversary that forces a particular sequence of leaders, if that is active.
 //!
-//! Nothing happens between two events, and everything at one moment happens in a fixed order. So equal seeds give
-//! equal runs.
+//! Nothing happens between two events, and simultaneous events are handled in this fixed order. So the same seed always
+//! gives the same run.
 
 use crate::node::node::Node;
 use crate::users::client::Client;
 use crate::world::world::World;
 
 impl World {
-    /// Advances the time to the next event, at most to `until_ns`, and carries out everything that is due then.
+    /// Advances the virtual time to the next event, but not beyond `until_ns`, and carries out everything that is due
+    /// then.
     ///
     /// # Errors
-    /// A promise that is broken, in words.
+    /// Returns a description of the first violation that a checker finds.
     pub fn step(&mut self, until_ns: u64) -> Result<(), String> {
         let next_ns = self.next_event_ns().min(until_ns);
         self.now_ns = self.now_ns.max(next_ns);
@@ -32,10 +36,10 @@ impl World {
         Ok(())
     }
 
-    /// Lets this much time pass.
+    /// Runs the world for `time_ns` of virtual time.
     ///
     /// # Errors
-    /// A promise that is broken, in words.
+    /// Returns a description of the first violation that a checker finds.
     pub fn run_for(&mut self, time_ns: u64) -> Result<(), String> {
         let end_ns = self.now_ns + time_ns;
         while self.now_ns < end_ns {

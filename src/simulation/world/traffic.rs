@@ -1,4 +1,7 @@
-//! What nodes send and receive: delivers each parcel, and dials the peers that shards want to reach.
+//! Moves packets between the simulated network and its endpoints, and opens the connections between nodes.
+//!
+//! Each endpoint has a *slot* in the network. The nodes come first, then the clients, the operator, and the terminals
+//! from which scripts send requests. A *peer* of a shard is a shard of another node.
 
 use crate::faults::trials::Trial;
 use crate::network::{Arrival, CloseMode, ConnectionNumber, NetworkSlot, Packet};
@@ -12,13 +15,14 @@ use margay_types::ShardId;
 
 /// How long a shard waits before it dials a peer again.
 const REDIAL_NS: u64 = 100_000_000;
-/// The same for the node with the greater id.
+/// How long a shard waits before it dials a peer again, if its own node has the greater id. See `dial_peers`.
 const SLOW_REDIAL_NS: u64 = 1_030_000_000;
-/// How long a dialed peer may take to answer the hello. Then the attempt is given up.
+/// How long a dialed peer may take to answer the handshake before the attempt is abandoned.
 const HANDSHAKE_NS: u64 = 2_000_000_000;
 
 impl World {
-    /// Gives everything that arrives now to its client or to the operator, or holds it for the next turn of its node.
+    /// Delivers the packets that arrive now. Clients and the operator handle theirs at once, while packets for nodes
+    /// and terminals are queued. Fails if the operator has received a wrong answer.
     pub(crate) fn deliver(&mut self) -> Result<(), String> {
         for arrival in self.network.take_arrivals(self.now_ns) {
             let Arrival {
@@ -43,8 +47,8 @@ impl World {
         Ok(())
     }
 
-    /// Connects to a node that was dialed. Its kernel accepts if the process listens, even while the process is
-    /// stopped.
+    /// Accepts or refuses a connection to a node that was dialed. Like a real kernel, it accepts whenever the process
+    /// is listening, even while the process is stopped.
     pub(crate) fn connect(&mut self, connection: ConnectionNumber, node: NetworkSlot) {
         if self.nodes[node].is_listening() {
             self.nodes[node].sockets.accept(connection);
@@ -56,7 +60,8 @@ impl World {
         }
     }
 
-    /// Passes on what arrived at a node while its process was stopped.
+    /// Passes the packets that `deliver` has queued for a node to that node's sockets. They accumulate while the node's
+    /// process is stopped.
     pub(crate) fn take_held(&mut self, slot: NetworkSlot) {
         if self.held[slot].is_empty() {
             return;
@@ -98,7 +103,7 @@ impl World {
         }
     }
 
-    /// Sends what a shard put out in its turn, and shows it to the checkers.
+    /// Sends the output of a shard to the network, and shows it to the checkers.
     pub(crate) fn send(
         &mut self,
         slot: NetworkSlot,
@@ -145,15 +150,16 @@ impl World {
         Ok(())
     }
 
-    /// Tells the shards of a node how many bytes are still on their way to each peer.
+    /// Reports to a node's shards how many bytes are still in flight to each peer.
     pub(crate) fn set_backlogs(&self, slot: NetworkSlot) {
         for (pair, connection) in self.nodes[slot].sockets.peers() {
             self.nodes[slot].set_backlog(pair, connection, &self.network);
         }
     }
 
-    /// Makes shards dial the peers that they want. Of two nodes, the one with the smaller id dials. Where nodes change,
-    /// the other one does, too, but slowly.
+    /// Opens the missing connections between shards and their peers. Of two nodes, the node with the smaller id dials.
+    /// In runs in which the cluster's nodes change, the other node dials too, but less often and only the peer's first
+    /// shard.
     pub(crate) fn dial_peers(&mut self) {
         let do_nodes_change = self.trials.has(Trial::Nodes) || self.has_gone_back;
         for slot in 0..self.nodes.len() {

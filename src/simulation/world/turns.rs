@@ -1,4 +1,5 @@
-//! The turns of nodes, and what the checkers see after each of them.
+//! Gives each simulated node its *turn*, in which its shards handle all work that is due. After a turn, the checkers
+//! inspect the node's state.
 
 use crate::checkers::kept_entries::absent_entry;
 use crate::disk::fault::{CrashLoss, CrashOutcome};
@@ -12,7 +13,7 @@ use margay_engine::admin::system::System;
 use margay_machine::Registry;
 use margay_wire::admin::system::MACHINE;
 
-/// The machines that every simulated node has.
+/// Returns the registry of the state machines that every simulated node offers.
 #[must_use]
 pub fn registry() -> Registry {
     Keeper::register_all(margay_resources::ready_machines(Registry::new()))
@@ -23,7 +24,8 @@ pub fn registry() -> Registry {
 }
 
 impl World {
-    /// Gives a node its turn if something is due there, and sends what it put out.
+    /// Runs a node if it has input or a timer is due, sends its output, and checks its state. Fails if a checker finds
+    /// a violation, or if the process exits without a valid reason.
     pub(crate) fn turn(&mut self, slot: NetworkSlot) -> Result<(), String> {
         let now_ns = self.now_ns;
         let node = &mut self.nodes[slot];
@@ -83,7 +85,7 @@ impl World {
         }
     }
 
-    /// Ends a process that failed by itself. Its machine starts a new one soon.
+    /// Cleans up after a process that exited because of an injected disk fault, and schedules its restart.
     fn end_process(&mut self, slot: NetworkSlot) {
         let loss = if self.nodes[slot].disk.is_crashed() {
             CrashLoss::Drawn(self.random.next_number())
@@ -95,7 +97,8 @@ impl World {
         self.schedule_after(pause_ns, ScheduledAction::Start(slot));
     }
 
-    /// Shows the state of a node to the checkers, and notes changed roles in the trace.
+    /// Shows the state of a node to the checkers. Also writes a line to the trace for each replica whose role, term or
+    /// start of the log has changed.
     fn check_node(&mut self, slot: NetworkSlot) -> Result<(), String> {
         if let Some(histories) = &mut self.histories {
             histories.check_node(&self.nodes[slot])?;

@@ -1,4 +1,4 @@
-//! What the operator and the clients do in a step.
+//! Lets the operator and the clients act during a step of the simulated world.
 
 use crate::faults::faulty_machine::MistakePlan;
 use crate::faults::trials::Trial;
@@ -13,7 +13,7 @@ use margay_machine::Decode;
 use margay_types::Rules;
 
 impl World {
-    /// Lets the operator act, and offers the keyspaces that it has created to the clients.
+    /// Lets the operator act, and makes the groups of newly created keyspaces available to the clients.
     pub(crate) fn drive_operator(&mut self) {
         if let Some((connection, node)) = self.operator.act(self.now_ns, &mut self.network) {
             if let Some(Job::ChangeNodes(nodes_job)) = self.operator.current_job() {
@@ -58,12 +58,13 @@ impl World {
         }
     }
 
-    /// How far the clocks of the nodes have jumped in all. Log time may be ahead of virtual time by that much.
+    /// Returns the total by which the nodes' clocks have jumped ahead. A group's replicated clock (its log time) may be
+    /// ahead of virtual time by that much.
     pub(crate) fn jumped_ns(&self) -> u64 {
         self.nodes.iter().map(|node| node.clock_ahead_ns).sum()
     }
 
-    /// Lets each client act, and connects those that dialed.
+    /// Lets each client act, and connects the clients to the nodes that they have dialed.
     pub(crate) fn drive_clients(&mut self) -> Result<(), String> {
         self.history.advance(self.now_ns, self.jumped_ns());
         for (group, _) in self

@@ -1,4 +1,8 @@
-//! The state of a whole run: nodes, clients and an operator on one network, with one virtual clock and one seed.
+//! Defines `World`, the state of a simulated run: nodes, clients and an operator on one network, with one virtual clock
+//! and one seed.
+//!
+//! Each participant is identified by its *slot* in the network. The nodes come first, then the clients, and then the
+//! operator.
 
 use crate::checkers::agreement::AgreementChecker;
 use crate::checkers::durability::DurabilityChecker;
@@ -26,60 +30,62 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct World {
     /// The virtual time since the start, in nanoseconds.
     pub now_ns: u64,
-    /// The nodes. The index of each is its place.
+    /// The nodes, indexed by their network slot.
     pub nodes: Vec<Node>,
     /// The network between nodes, clients and the operator.
     pub network: Network,
-    /// The clients; their places follow those of the nodes.
+    /// The clients. Their network slots follow those of the nodes.
     pub clients: Vec<Client>,
-    /// The operator. It has the last place.
+    /// The operator. Its network slot follows those of the clients.
     pub operator: Operator,
     /// The groups that clients may use.
     pub offered: Vec<OfferedGroup>,
-    /// The groups that no client uses until the world is healed.
+    /// The groups that no client uses until the faults have been repaired.
     pub idle: Vec<OfferedGroup>,
     /// The answers that clients received.
     pub history: History,
     /// The checker of votes and leaders.
     pub votes: VoteChecker,
-    /// The checker of what ended processes considered durable.
+    /// The checker that a restarted node still has the data that its previous process considered durable.
     pub durability: DurabilityChecker,
-    /// The checker of logs and machines.
+    /// The checker that the logs and the state machines of all replicas agree.
     pub agreement: AgreementChecker,
-    /// The checker of when leaders heard from sessions.
+    /// The record of when leaders last heard from each session, with which early expiries are detected.
     pub session_activity: SessionActivity,
-    /// The checker of recoveries, in a run that has them.
+    /// The checker of forced recoveries, in a run that has them.
     pub histories: Option<HistoryChecker>,
-    /// Whether logs may have gone back or forked. `votes` and `agreement` cannot judge that.
+    /// Whether a forced recovery may have shortened or forked logs. `votes` and `agreement` cannot handle that, and are
+    /// then skipped.
     pub has_gone_back: bool,
-    /// The events of the run.
+    /// The log of the run's events.
     pub trace: Trace,
-    /// The random source for everything that no part of the world draws for itself.
+    /// The source of random numbers for all parts of the world that have no source of their own.
     pub random: Random,
     /// Whether connections between peers are streams or datagrams.
     pub peer_transport: Transport,
-    /// The faults to come.
+    /// The schedule of the random faults that are still to be injected.
     pub schedule: FaultSchedule,
-    /// The adversary that makes a term fall, while it is active.
+    /// The adversary that makes a follower replace an entry with an entry of a lower term, while it is active.
     pub succession: Option<Succession>,
-    /// How often a term fell.
+    /// How often the `succession` adversary has made a follower replace an entry with an entry of a lower term.
     pub fall_count: u64,
     /// The faults and checkers that this run has in addition to the usual ones.
     pub trials: Trials,
-    /// The rules that are in force, and when they are raised.
+    /// The rules (the cluster version) with which the run starts, and when they are upgraded.
     pub rules_plan: RulesPlan,
-    /// The nodes that the run does not wait for.
+    /// The nodes that a lasting fault affects. The run does not wait for them to make progress.
     pub degraded: Vec<NetworkSlot>,
-    /// The data directories that the operator has told to leave, or removes.
+    /// The ids of the data directories of the nodes that were told to leave, are being removed, or were given up as
+    /// lost. The processes of these nodes are allowed to exit.
     pub dismissed: BTreeSet<Incarnation>,
-    /// The repairs to come, by time and number.
+    /// The scheduled actions, by due time and sequence number.
     pub scheduled: BTreeMap<(u64, u64), ScheduledAction>,
-    /// The number of the last repair. It orders repairs of the same time.
+    /// The sequence number of the last scheduled action. It orders actions that are due at the same time.
     pub scheduled_count: u64,
-    /// How often a shard has sent something to a peer at the end of a turn, and how many bytes in all.
+    /// How often a shard has sent a batch of messages to another node. `peer_bytes` is their total size.
     pub(crate) peer_sends: u64,
     pub(crate) peer_bytes: u64,
-    /// What has arrived at the places behind the operator's, and was not taken yet.
+    /// The unread packets for the slots after the operator's, which belong to scripted operators and cloned nodes.
     pub(crate) at_terminals: Vec<(ConnectionNumber, Packet)>,
     pub(crate) held: Vec<Vec<(ConnectionNumber, Packet)>>,
     pub(crate) dials: BTreeMap<(NetworkSlot, ShardId, PeerId), (u64, ConnectionNumber)>,
@@ -87,7 +93,7 @@ pub struct World {
 }
 
 impl Drop for World {
-    /// The tasks of a disk would keep its memory alive, and one process runs thousands of worlds.
+    /// Drops the tasks of all disks. They would keep the disks' memory alive, and one process runs thousands of worlds.
     fn drop(&mut self) {
         for node in &self.nodes {
             node.disk.drop_tasks();
@@ -95,25 +101,25 @@ impl Drop for World {
     }
 }
 
-/// A repair that ends a fault.
+/// An action that is scheduled for a later virtual time. Most actions repair a fault.
 #[derive(Clone, Debug)]
 pub enum ScheduledAction {
     /// Start the process of this node.
     Start(NetworkSlot),
-    /// Give this node's disk room again.
+    /// Give this node's disk free space again.
     RestoreSpace(NetworkSlot),
-    /// Give this node memory again.
+    /// End this node's memory shortage.
     RestoreMemory(NetworkSlot),
-    /// Cut the power of this node, whose disk hangs.
+    /// Cut the power of this node, and restart it after a random pause.
     PowerCut(NetworkSlot),
-    /// Open these paths again.
+    /// Restore these network paths, each of which is a pair of a sender and a receiver.
     HealPaths(Vec<(NetworkSlot, NetworkSlot)>),
-    /// Flip this bit. It ends a fault only in so far as the fault then shows.
+    /// Flip a bit on a disk, at a position that was chosen earlier.
     Flip(PlannedFlip),
 }
 
 impl World {
-    /// A world of the newest rules, without clients and faults. No node runs yet.
+    /// Creates a world with the newest rules (cluster version), and without clients or faults. No node runs yet.
     pub(crate) fn new(
         nodes: Vec<Node>,
         network: Network,
@@ -157,13 +163,14 @@ impl World {
         }
     }
 
-    /// A replica; `None` if its node does not serve, or has none of this group.
+    /// Returns a node's replica of a group. Returns `None` if the node is down or still booting, or has no such
+    /// replica.
     pub(crate) fn replica(&self, slot: NetworkSlot, group: GroupId) -> Option<ReplicaView<'_>> {
         let mut replicas = self.nodes[slot].replicas();
         replicas.find(|view| view.group == group)
     }
 
-    /// Ends the process of a node.
+    /// Kills the process of a node. `loss` determines what happens to the writes that were not durable yet.
     pub fn crash(&mut self, slot: NetworkSlot, loss: &CrashLoss) {
         let now_ns = self.now_ns;
         let node = &self.nodes[slot];
@@ -177,14 +184,15 @@ impl World {
         self.roles.retain(|(node, _), _| *node != slot);
     }
 
-    /// Plans a repair for later.
+    /// Schedules `action` to run after `pause_ns` of virtual time.
     pub fn schedule_after(&mut self, pause_ns: u64, action: ScheduledAction) {
         self.scheduled_count += 1;
         self.scheduled
             .insert((self.now_ns + pause_ns, self.scheduled_count), action);
     }
 
-    /// Ends the process of a node, if it has one, and starts the next one after a pause.
+    /// Kills the process of a node, and schedules its restart after `pause_ns`. Does nothing if the node is already
+    /// down.
     pub(crate) fn crash_and_restart(&mut self, slot: NetworkSlot, loss: &CrashLoss, pause_ns: u64) {
         if matches!(self.nodes[slot].phase, Phase::Down) {
             return;

@@ -70,8 +70,8 @@ impl Arguments {
         again.err().unwrap_or(refusal)
     }
 
-    /// Rejects the TLS options for subcommands that connect to no node. These options configure a client, and the user
-    /// might otherwise believe that they protect the node.
+    /// Rejects the TLS options for subcommands that connect to no node, except for `dev` and `generate`. These options
+    /// configure a client, and the user might otherwise believe that they protect the node.
     fn reject_unused_tls(&self) -> Result<(), clap::Error> {
         let reads_them =
             self.verb.connects() || matches!(self.verb, Verb::Dev(_) | Verb::Generate(_));

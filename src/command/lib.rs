@@ -1,5 +1,5 @@
 //! The command line of a binary that contains Margay: parses the arguments, runs a subcommand, and returns the exit
-//! code. The code calls a subcommand a *verb*.
+//! code. In the names of this crate, *verb* means subcommand.
 //!
 //! ```text
 //!   arguments ──> verbs ──> exit code          verbs/      one file or folder for each subcommand
@@ -11,9 +11,9 @@
 //!
 //! Invariants:
 //!
-//! * A subcommand returns the failure that ends it as a value, and this file prints it and turns it into the exit code.
-//!   The exceptions are usage errors, and subcommands such as `lock` that exit with the code of a program that they
-//!   have run.
+//! * If a subcommand returns a `Failure`, this file prints it and turns it into the exit code. A subcommand may instead
+//!   print errors through `Console` and choose the exit code itself. Examples are usage errors, `inspect`, which goes
+//!   on after an unreadable log, and `lock`, which exits with the code of the program that it has run.
 //! * A subcommand does not report success if `Console` failed to print its result, unless the reader has closed the
 //!   pipe.
 //! * A server that has failed exits even if printing its error blocks.

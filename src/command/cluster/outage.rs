@@ -32,7 +32,7 @@ pub(crate) struct Outage {
     pub(crate) keyspace: String,
     /// The size of a quorum in the set of voters that would lack one.
     pub(crate) needed: usize,
-    /// The ready voters of that set that are connected to the best possible leader, including that leader.
+    /// The best-connected ready voter of that set, together with the ready voters that it is connected to.
     pub(crate) left: Vec<NodeId>,
     /// The other voters of that set that are not taken away. They are not ready, or not connected.
     pub(crate) lacking: Vec<NodeId>,
@@ -241,9 +241,9 @@ pub(crate) struct LossPolicy<'a> {
 }
 
 impl LossPolicy<'_> {
-    /// Checks whether the subcommand may exclude a node or data directory from the cluster. `what` names it in
-    /// messages. It may have the only copy of acknowledged writes of `groups`, which the error or the warnings list by
-    /// keyspace.
+    /// Checks whether the subcommand may exclude a node or data directory from the cluster. `what` is its name in
+    /// messages. The node or directory may have the only copy of acknowledged writes of `groups`. The error or the
+    /// warnings list these groups by keyspace.
     ///
     /// # Errors
     /// Returns `WouldLoseWrites` if `groups` is not empty, and the operator has not accepted the loss.

@@ -32,8 +32,8 @@ pub(crate) fn blank(incarnation: Incarnation) -> Vec<u8> {
 /// Reads the manifest of the node.
 ///
 /// # Errors
-/// Returns `NewerFormat` if a later version wrote the manifest, `IdentityDamaged` if neither copy is usable, or the
-/// error of the file system.
+/// Returns `NewerFormat`, with both format versions, if a later version wrote the manifest. Returns `IdentityDamaged`
+/// if neither copy is usable, or else the error of the file system.
 pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
     let [first, second] =
         MANIFEST_FILES.map(|name| read_copy(&directory.join(name), ManifestKind::Node));

@@ -1,6 +1,6 @@
 //! Quotes arguments in the command lines that are printed for the user to paste into a shell.
 
-/// Returns `word` in single quotes, or unchanged if none of its characters is special to a shell.
+/// Returns `word` in single quotes, or unchanged if it has only letters, digits and a few harmless punctuation marks.
 pub(crate) fn quoted(word: &str) -> String {
     match word
         .chars()

@@ -10,8 +10,8 @@ const ARCHIVED: &str = "$Format:%h$";
 
 /// Returns the version and, if it is known, the commit, as in `0.1.0 (4be1c02)`.
 ///
-/// The build can set the commit with `MARGAY_COMMIT`. Otherwise, the commit is known for a source archive and for
-/// `cargo install --git`, neither of which needs the git history for that.
+/// The build can set the commit with `MARGAY_COMMIT`. Otherwise, the commit comes from the placeholder in a source
+/// archive, or from the path of the checkout of `cargo install --git`. Neither needs the git history.
 pub(crate) fn version() -> &'static str {
     static VERSION: OnceLock<String> = OnceLock::new();
     let version = margay_node::VERSION;

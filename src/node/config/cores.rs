@@ -14,7 +14,8 @@ const ANYWHERE: &str = "anywhere:";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cores {
     /// Margay chooses the cores. For a new data directory, it uses seven in eight of the physical cores that the
-    /// process may use within its CPU quota.
+    /// process may use within its CPU quota, or fewer if file descriptors or disk space are short. An existing
+    /// directory keeps its number of shards.
     Auto,
     /// This number of shards, which are not pinned to cores. Meant for running several nodes on one host.
     Anywhere(usize),

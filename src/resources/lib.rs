@@ -12,8 +12,8 @@
 //!
 //! * Applying a log entry gives the same result on every replica. So the sizes that count towards a limit are computed
 //!   from constants, and are not measurements of memory.
-//! * A change to the result of an entry needs a new version of the machine. Each machine still implements its older
-//!   versions, so that the nodes of a cluster can be upgraded one by one.
+//! * A change to the result of an entry takes effect only with a new version of the machine or of the cluster. Each
+//!   machine still implements its older versions, so that the nodes of a cluster can be upgraded one by one.
 
 #![no_std]
 // The crate `margay-described` builds this source again, with the feature `json`. Without this line, `cargo test --lib`

@@ -92,7 +92,7 @@ pub enum Acquired {
         /// The fencing token that the grant will have.
         fence: u64,
     },
-    /// The request was refused.
+    /// The request was refused, and has changed nothing.
     Refused(Refused),
 }
 

@@ -23,7 +23,8 @@ impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>, P: Fn() -> I, F: Fn
     for PrefetchedMap<P, F>
 {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // This pass only checks whether the state skips fields. The pairs skip none, so they need not be visited.
+        // `is_on_trial` means that the state is being serialized again only to check whether it skips fields. The pairs
+        // skip none, so they need not be visited.
         if is_on_trial() {
             return serializer.serialize_map(Some(0))?.end();
         }

@@ -120,7 +120,8 @@ pub struct Permission {
 }
 
 impl Permission {
-    /// Creates a permission for the keys from `key` up to, but excluding, `range_end`.
+    /// Creates a permission for the keys from `key` up to, but excluding, `range_end`. An empty `range_end` means `key`
+    /// alone, and a single zero byte means `key` and all later keys.
     #[must_use]
     pub const fn new(access: Access, key: Vec<u8>, range_end: Vec<u8>) -> Self {
         Self {

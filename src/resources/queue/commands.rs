@@ -2,7 +2,7 @@
 //!
 //! Each queue has two *lanes*: its waiting items and its dead items. An item is *fresh* if it has never been taken. An
 //! item that has come back from a lease is in a *pile*, of which each lane has one. The *residual* is the part of the
-//! state that goes into checkpoints. It does not include fresh items, which exist only in the log entries of their
+//! state that goes into checkpoints. It has no record of fresh items, which are restored from the log entries of their
 //! pushes.
 
 use crate::queue::item_queries::{Identify, IsSuspect, ListDead};

@@ -1,8 +1,11 @@
-//! Checks that all replicas of a group have the same effect chain.
+//! Checks, after the load, that all replicas of a Raft group have computed the same results.
 //!
-//! Every replica hashes all results of applying, entry by entry. Two replicas with the same hash at the same index
-//! have computed the same results up to there. Replicas are not always at the same index, so each also reports some
-//! earlier hashes. They are asked until they share an index that is not lower than any index this run has seen.
+//! Each replica keeps an *effect chain*: a running hash of everything that its state machine has produced, entry by
+//! entry. Two replicas with the same hash at the same index have computed the same results up to that index.
+//!
+//! Replicas are not always at the same index, so each replica also reports its hashes at some earlier indexes. The
+//! check polls the replicas until they all report a hash for the same index. That index must be at least the highest
+//! index that the run has seen in the group.
 
 use crate::failure::{Exit, Failure};
 use crate::servers::cluster::Cluster;
@@ -13,31 +16,32 @@ use margay_wire::admin::{Chain, ChainLink};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The pause between two rounds of questions.
+/// The pause between two polls of the replicas.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How many rounds the replicas have to agree: about five seconds.
+/// The maximum number of polls before the replicas of a group must agree. The pauses add up to about five seconds.
 const POLLS_MAX: usize = 50;
 
-/// How many rounds wait for every member. After that, a quorum is enough, if all that answer agree.
+/// The number of polls that require an answer from every member that is asked. In a cluster that loadgen did not start,
+/// later polls need only a majority, provided that all answers agree.
 const POLLS_AWAITING_ALL: usize = 10;
 
-/// How many rounds a node has to catch up: about a minute.
+/// The maximum number of retries while nodes catch up, over all groups and nodes. The pauses add up to about a minute.
 const CATCH_UP_POLLS_MAX: usize = 600;
 
-/// How long one answer may take.
+/// The timeout of one request to a node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The hash that all replicas share.
+/// The hash on which the replicas of a group agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Agreement {
-    /// The index of the entry after which it was taken.
+    /// The index of the last entry that the hash covers.
     pub(crate) index: Index,
-    /// The effect chain at that index.
+    /// The value of the effect chain at `index`.
     pub(crate) hash: [u8; 16],
-    /// How many replicas reported it.
+    /// The number of replicas that reported the hash.
     pub(crate) replicas: usize,
-    /// How many members the group has. The members that are missing in `replicas` did not answer.
+    /// The number of members of the group. It exceeds `replicas` if some members did not report a chain.
     pub(crate) members: usize,
 }
 
@@ -45,14 +49,14 @@ pub(crate) struct Agreement {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ChainComparison {
     Equal(ChainLink),
-    /// No index is shared by all, or too few replicas answered.
+    /// The replicas have no index in common, or too few of them answered.
     NoCommonIndex,
     /// Two nodes report different hashes at this index.
     Diverged(Index, [NodeId; 2]),
 }
 
-/// Gives nodes that were away the time to apply what they missed. One that does not is left for [`check_all_groups`] to
-/// name.
+/// Waits until each member has applied its group's index in `reached`, so that nodes that were down can catch up. A
+/// member that does not catch up in time causes no error here, because [`check_all_groups`] reports it.
 pub(crate) fn await_catch_up(
     cluster: &Cluster,
     reached: &BTreeMap<GroupId, Index>,
@@ -73,8 +77,10 @@ pub(crate) fn await_catch_up(
     Ok(())
 }
 
-/// Compares the replicas of all groups. Returns the result of the group with the highest index. `reached` is the
-/// highest index that this run has seen in each group.
+/// Compares the replicas of all groups. `reached` holds the highest index that this run has seen in each group.
+///
+/// The result has the index and the hash of the group with the highest common index. Its counts of replicas and members
+/// are those of the group in which the fewest replicas answered.
 pub(crate) fn check_all_groups(
     cluster: &Cluster,
     reached: &BTreeMap<GroupId, Index>,
@@ -101,8 +107,11 @@ pub(crate) fn check_all_groups(
     result.ok_or_else(|| Failure::new(Exit::Refused, "the keyspace has no group"))
 }
 
-/// Compares the replicas of one group. In a cluster that was not started here, nodes that never answered are added to
-/// `silent` and not asked again; otherwise each group would wait for them. A quorum is always asked.
+/// Compares the replicas of one group.
+///
+/// `silent` holds the nodes that are not asked any more, so that a node that is down does not delay the check of every
+/// group. A node is added if it does not answer poll number `POLLS_AWAITING_ALL`, while a quorum does. That can happen
+/// only in a cluster that loadgen did not start.
 fn check_group(
     cluster: &Cluster,
     group: GroupId,
@@ -111,7 +120,7 @@ fn check_group(
     stop: &StopFlag,
 ) -> Result<Agreement, Failure> {
     let members = cluster.members(group);
-    // In a cluster that was not started for this run, a node may be down. Otherwise, all nodes must answer.
+    // If loadgen started the nodes, all of them must answer. In any other cluster, a minority may be down.
     let quorum = match cluster.processes() {
         Some(_) => members.len(),
         None => members.len() / 2 + 1,
@@ -158,8 +167,8 @@ fn check_group(
     Err(no_common_index(group, members.len(), &chains).with("wanted", format!("index {reached}")))
 }
 
-/// Finds the highest index that all replicas share, if at least `wanted` answered. If two of them differ at any index,
-/// returns that instead.
+/// Returns the highest index for which every chain has a hash, provided that there are at least `wanted` chains. If two
+/// chains differ at any index, returns that divergence instead.
 fn compare_chains(chains: &[(NodeId, Chain)], wanted: usize) -> ChainComparison {
     let mut reported: BTreeMap<Index, BTreeMap<NodeId, [u8; 16]>> = BTreeMap::new();
     for (node, chain) in chains {
@@ -217,7 +226,7 @@ fn no_common_index(group: GroupId, members: usize, chains: &[(NodeId, Chain)]) -
     failure
 }
 
-/// Bytes as hexadecimal digits.
+/// Formats bytes as hexadecimal digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

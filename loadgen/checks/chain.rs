@@ -1,9 +1,11 @@
-//! The expected state of one session: the count and the hash that the `bench` machine keeps for it. They are computed
-//! here from the commands that were issued.
+//! Computes the expected state of one client session.
+//!
+//! The state machine `bench` keeps a command count and a running hash of the payloads for each session. The generator
+//! computes both from the commands that it issued, so that it can verify the outputs.
 
 use margay_resources::bench::next_hash;
 
-/// The count and the hash over the commands of one session that were applied.
+/// The number of applied commands of one session, and the running hash of their payloads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Chain {
     count: u64,
@@ -17,12 +19,12 @@ impl Chain {
         self.hash = next_hash(self.hash, payload);
     }
 
-    /// How many commands were applied.
+    /// Returns the number of applied commands.
     pub(crate) const fn count(self) -> u64 {
         self.count
     }
 
-    /// The hash over these commands.
+    /// Returns the running hash of the applied commands' payloads.
     pub(crate) const fn hash(self) -> u64 {
         self.hash
     }

@@ -1,11 +1,16 @@
-//! The rules for answers, and the failure that is reported if one is broken.
+//! Checks the cluster's answers during a run, and builds the failure that is reported if an answer breaks a rule.
 //!
-//! * Output `n` of a session has the count `n`, and the hash of the chain at that point.
-//! * The totals of a group rise with the index, and no total occurs twice.
-//! * A command that is sent a second time, on another connection, receives the first output again.
+//! The state machine `bench` answers each command with three numbers: the *count* of the session's commands, a running
+//! *hash* of their payloads, and the *total*, which counts the commands of all sessions in the Raft group. The rules
+//! are:
+//!
+//! * The output of a session's `n`th command has the count `n`, and the hash that the generator computed (see `Chain`).
+//! * The totals of a group rise with the log index, and no total occurs twice.
+//! * A *repeat* (a command that is sent a second time, on another connection) receives the same output as the original.
 //! * No session is lost. At the end, the total of a group has grown by the sum of its sessions' counts.
 //!
-//! Only the first broken rule is reported, because later ones are mostly its consequences.
+//! The checks of queues and keys are in `items` and `versions`, but their violations are recorded here too. Only the
+//! first violation is reported, because later ones are mostly its consequences.
 
 use crate::checks::chain::Chain;
 use crate::checks::items::Violation;
@@ -16,29 +21,30 @@ use margay_resources::bench::Appended;
 use margay_types::{GroupId, Index, SequenceNumber, SessionId};
 use std::collections::BTreeMap;
 
-/// The command that an answer belongs to.
+/// Identifies the command that an answer belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CommandPosition {
     /// The group of the session.
     pub(crate) group: GroupId,
     /// The session that issued the command.
     pub(crate) session: SessionId,
-    /// The number of the command in its session.
+    /// The sequence number of the command in its session.
     pub(crate) sequence: SequenceNumber,
-    /// The index of its entry.
+    /// The index of the command's log entry.
     pub(crate) index: Index,
 }
 
-/// The newest state of a group in any answer.
+/// The total of a group at one log index, as an answer reported it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ObservedTotal {
-    /// The index of that state.
+    /// The log index of the state that the answer reflects.
     pub(crate) index: Index,
-    /// How many commands of all sessions it includes.
+    /// The number of commands of all sessions up to `index`.
     pub(crate) total: u64,
 }
 
-/// What is known of a command that is sent twice. The outputs may arrive in either order.
+/// The output that has arrived so far for a command that was sent twice. `First` is the output of the original and
+/// `Second` that of the repeat. They may arrive in either order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RepeatState {
     NoOutput,
@@ -46,7 +52,7 @@ enum RepeatState {
     Second(Index, Appended),
 }
 
-/// The state of all rules during one run.
+/// Applies the rules to the answers of one thread, and keeps the first violation.
 #[derive(Debug)]
 pub(crate) struct Checker {
     totals: BTreeMap<GroupId, Totals>,
@@ -55,7 +61,7 @@ pub(crate) struct Checker {
     first_violation: Option<Failure>,
 }
 
-/// The failure for a broken rule.
+/// Returns the failure that reports a violation of `rule`.
 fn rule_failure(rule: &str) -> Failure {
     Failure::new(Exit::ConditionFalse, format!("the check failed: {rule}"))
 }
@@ -77,7 +83,7 @@ fn shown(count: u64, hash: u64) -> String {
 }
 
 impl Checker {
-    /// Checks these groups, with up to `outstanding` commands under way.
+    /// Creates a checker for `groups`. `outstanding` is the maximum number of commands in flight.
     pub(crate) fn new(groups: &[GroupId], outstanding: usize) -> Self {
         let totals = groups
             .iter()
@@ -90,18 +96,18 @@ impl Checker {
         }
     }
 
-    /// How many commands were sent twice and had their outputs compared.
+    /// Returns the number of repeats whose output was compared with that of the original.
     pub(crate) const fn repeats_compared(&self) -> u64 {
         self.repeats_compared
     }
 
-    /// Takes over the results of another thread, after the load.
+    /// Merges the results of another thread's checker into this one, after the load has ended.
     pub(crate) fn add(&mut self, other: Self) {
         self.repeats_compared += other.repeats_compared;
         self.first_violation = self.first_violation.take().or(other.first_violation);
     }
 
-    /// Fails with the first rule that was broken.
+    /// Fails with the first violation, if there was one.
     pub(crate) fn verdict(&self) -> Result<(), Failure> {
         self.first_violation.clone().map_or(Ok(()), Err)
     }
@@ -162,17 +168,18 @@ impl Checker {
             })
     }
 
-    /// Notes that a command is sent twice, so its outputs must be compared.
+    /// Records that a command is sent twice, so that its two outputs are compared when they arrive.
     pub(crate) fn expect_repeat(&mut self, position: CommandPosition) {
         self.repeats.insert(key(position), RepeatState::NoOutput);
     }
 
-    /// Drops a comparison. The second answer has no output, because it came too late or its connection was lost.
+    /// Cancels the comparison for a repeat that produced no output, for example because it was refused or its
+    /// connection was lost.
     pub(crate) fn forget_repeat(&mut self, position: CommandPosition) {
         self.repeats.remove(&key(position));
     }
 
-    /// Checks the second answer to a command.
+    /// Checks the output of a repeat against that of the original command.
     pub(crate) fn on_repeat(&mut self, position: CommandPosition, output: &[u8]) {
         if self.first_violation.is_some() {
             return;
@@ -185,9 +192,9 @@ impl Checker {
         }
     }
 
-    /// Compares the two outputs of a command when both have arrived.
+    /// Stores one output of a repeated command, or compares the two outputs if the other has already arrived.
     fn compare(&mut self, position: CommandPosition, arrived: RepeatState) -> Result<(), Failure> {
-        // Most commands are sent only once, and usually no repeat is under way.
+        // Fast path: most commands are sent only once, so usually no repeat is in flight.
         if self.repeats.is_empty() {
             return Ok(());
         }
@@ -221,8 +228,8 @@ impl Checker {
         .with("second", shown(second_index, second)))
     }
 
-    /// Checks a read of a session's tally. It must include every command that was complete before the read, and none
-    /// that was not issued.
+    /// Checks a read of a session's command count. The count must include the `completed` commands that were answered
+    /// before the read was issued. It must not exceed `position.sequence`, the number of commands issued so far.
     pub(crate) fn on_tally(&mut self, position: CommandPosition, count: u64, completed: u64) {
         let issued = position.sequence.number();
         if self.first_violation.is_none() && !(completed..=issued).contains(&count) {
@@ -234,8 +241,8 @@ impl Checker {
         }
     }
 
-    /// Checks a linearizable read of a group's total. It must include everything that any client had seen before the
-    /// read.
+    /// Checks a linearizable read of a group's total. The result must not be older than `before`, the newest state that
+    /// a client of this thread had seen when the read was issued.
     pub(crate) fn on_total(
         &mut self,
         position: CommandPosition,
@@ -255,7 +262,7 @@ impl Checker {
         }
     }
 
-    /// Reports a rule of queues that was broken.
+    /// Records a violation that the check of a queue has found.
     pub(crate) fn on_violation(&mut self, position: CommandPosition, violation: Violation) {
         let failure = violation_at(violation.rule, position);
         self.first_violation.get_or_insert(match violation.item {
@@ -264,7 +271,7 @@ impl Checker {
         });
     }
 
-    /// Reports a rule of keys that was broken.
+    /// Records a violation that the check of a key has found.
     pub(crate) fn on_key_violation(&mut self, position: CommandPosition, rule: &str, key: &str) {
         let failure = rule_failure(rule)
             .with("key", key)
@@ -273,13 +280,14 @@ impl Checker {
             .get_or_insert(failure.with("index", position.index));
     }
 
-    /// Reports a session that ended although its client had not closed it.
+    /// Records the violation that a session ended although its client had not closed it.
     pub(crate) fn on_session_lost(&mut self, position: CommandPosition, why: &str) {
         let failure = violation_at("a session was lost", position).with("reason", why);
         self.first_violation.get_or_insert(failure);
     }
 
-    /// Checks the growth of a group's total over the run against the commands that its sessions counted.
+    /// Checks that a group's total grew during the run by exactly `counted`, the number of commands that its sessions
+    /// counted.
     pub(crate) fn on_sum(&mut self, group: GroupId, (before, after): (u64, u64), counted: u64) {
         if before.checked_add(counted) == Some(after) {
             return;

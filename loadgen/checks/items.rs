@@ -1,7 +1,10 @@
 //! Checks that each item of one queue is taken once and acknowledged once.
 //!
-//! Each item begins with its number. It is listed here from its push until its acknowledgement, so memory does not grow
-//! with the run. No lease ends during a run, so an item that comes a second time is a mistake of the cluster.
+//! Each item begins with a unique number. The number is tracked only from the push until the acknowledgement, so memory
+//! use does not grow with the length of the run.
+//!
+//! A take leases an item to the client, and the queue delivers the item again if the lease expires. The generator's
+//! leases outlast the run, so a second delivery is an error of the cluster.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,7 +29,7 @@ enum Stage {
     Taken,
 }
 
-/// The items that are not acknowledged yet.
+/// Tracks the items of one queue that were pushed but not yet acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct ItemTracker {
     open: BTreeMap<u64, Stage>,
@@ -43,18 +46,19 @@ impl ItemTracker {
         self.acknowledged_count
     }
 
-    /// The numbers for a push of so many items.
+    /// Returns the item numbers for the next push of `count` items.
     pub(crate) const fn next_numbers(&self, count: u64) -> Range<u64> {
         self.next..self.next + count
     }
 
-    /// A push was issued. Another session may take its items before it is answered.
+    /// Starts to track the items of a push when it is issued, because another session may take them before the push is
+    /// answered.
     pub(crate) fn on_push(&mut self, numbers: Range<u64>) {
         self.next = numbers.end;
         self.open.extend(numbers.map(|it| (it, Stage::Pushed)));
     }
 
-    /// These items must not come any more.
+    /// Stops tracking the items of a failed push. If the queue delivers one of them later, that is a violation.
     pub(crate) fn forget(&mut self, numbers: impl Iterator<Item = u64>) {
         for number in numbers {
             self.open.remove(&number);
@@ -71,7 +75,7 @@ impl ItemTracker {
         Err(Violation::new(rule, Some(number)))
     }
 
-    /// `was_leased` is what the queue has answered.
+    /// Checks the acknowledgement of an item. `was_leased` is the queue's answer: whether the item was still leased.
     pub(crate) fn on_acknowledged(
         &mut self,
         number: u64,
@@ -88,7 +92,8 @@ impl ItemTracker {
         Err(Violation::new(rule, Some(number)))
     }
 
-    /// The queue was drained, and had so many items when it was deleted.
+    /// Checks that no item remains after the queue was drained. `left_count` is the number of items that the queue held
+    /// when it was deleted.
     pub(crate) fn on_end(&self, left_count: u64) -> Result<(), Violation> {
         match (self.open.keys().next(), left_count) {
             (None, 0) => Ok(()),

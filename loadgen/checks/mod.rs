@@ -1,15 +1,14 @@
 //! Checks that every command was applied exactly once and in order, and that all replicas agree.
 //!
-//! ```text
-//!   each answer ──────────────> check ──> chain     the expected count and hash of the session
-//!   repeat ──second answers──>    └─────> totals    the order of all commands of the group
-//!
-//!   each answer of a queue ──> items                pushed, taken and acknowledged, each once
-//!
-//!   each answer of a map or kv ──> versions         each put counts once, and no read is stale
-//!
-//!   end of the run ──> agreement                    all replicas have the same effect chain
-//! ```
+//! | Module | Purpose |
+//! | --- | --- |
+//! | `check` | checks each answer of the state machine `bench`, and keeps the first violation of any rule |
+//! | `chain` | computes the command count and the hash that `bench` must report for a session |
+//! | `totals` | checks that the commands of all sessions of a Raft group were counted in log order |
+//! | `repeat`, `repeat_link` | send some commands a second time, so that `check` can compare the outputs |
+//! | `items` | checks that each item pushed to a queue is taken once and acknowledged once |
+//! | `versions` | checks that each put to a `map` or `kv` is applied once, and that no read is stale |
+//! | `agreement` | checks, after the load, that all replicas have computed the same results |
 
 pub(crate) mod agreement;
 pub(crate) mod chain;

@@ -1,13 +1,16 @@
-//! Sends some commands a second time, on separate connections and a separate thread.
+//! Sends some commands a second time, to check that the cluster applies a duplicate only once.
+//!
+//! The second copy of a command is called a *repeat*. It is sent by a separate thread on a separate connection, to
+//! which the command's session is attached first. The *worker* is the thread that sends the load.
 //!
 //! ```text
-//!   worker ── jobs ──>  repeater   attach, command again ──> leader
-//!     ▲                    │
-//!     └──── outputs ───────┘       the check compares them with the first ones
+//!   worker ── jobs ──> repeater thread ── attach session, send command again ──> leader
+//!     ▲                      │
+//!     └────── outputs ───────┘     the worker compares them with the outputs of the originals
 //! ```
 //!
-//! The second copy of a command races with the first, and either may arrive first. The server must apply one of them
-//! and treat the other as its duplicate. Only a few commands are repeated, so the thread is mostly idle.
+//! The repeat races with the original, and either may arrive first. The server must apply one of them and treat the
+//! other as its duplicate. Only a few commands are repeated, so the thread is mostly idle.
 
 use crate::checks::check::CommandPosition;
 use crate::checks::repeat_link::{Leadership, RepeatLink, RepeatResult};
@@ -21,30 +24,31 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel}
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The pause between two checks of the connections while answers are missing.
+/// The longest pause between two polls of the connections while a request is unanswered.
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The pause between two checks while no answer is missing.
+/// The longest pause between two polls while no request is unanswered.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How many checks in a row may find no answer. Then the connection is given up.
+/// The number of consecutive polls without the result of a repeat after which a connection with unanswered requests is
+/// closed.
 const SILENT_POLLS_MAX: u32 = 2_000;
 
-/// The pause between two attempts to connect.
+/// The pause after a failed attempt to connect.
 const RETRY_NS: u64 = 200_000_000;
 
 /// A job from the worker.
 #[derive(Debug)]
 enum Job {
-    /// A session was opened. Its commands may follow.
+    /// A session was opened, and must be attached to the repeater's connection before its commands can be repeated.
     Session(Attach),
-    /// A command to repeat, with its payload as in the log.
+    /// A command to repeat. The payload includes the command's header, as in a log entry.
     Command(CommandPosition, Vec<u8>),
-    /// The groups may have other members.
+    /// A new version of the cluster map, in which the groups may have different members.
     Map(Box<Map>),
 }
 
-/// The nodes of a group, and its leader at the start.
+/// The nodes of a Raft group, and the presumed leader, to which the repeater connects first.
 #[derive(Clone, Debug)]
 pub(crate) struct Members {
     pub(crate) leader: Option<NodeId>,
@@ -52,7 +56,8 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// A known node keeps its address, which may be a forwarded port.
+    /// Replaces the members with those in the cluster map. A node that is already known keeps its address, because that
+    /// address may be a forwarded port that the map does not list.
     fn update_from_map(&mut self, map: &Map, group: GroupId) {
         let members = map.group(group).into_iter().flat_map(|it| &it.members);
         let with_address = |node: &NodeId| {
@@ -64,7 +69,7 @@ impl Members {
     }
 }
 
-/// The worker's handle of the repeating thread.
+/// The worker's handle to the repeater thread.
 #[derive(Debug)]
 pub(crate) struct Repeater {
     jobs: Option<Sender<Job>>,
@@ -75,7 +80,7 @@ pub(crate) struct Repeater {
 }
 
 impl Repeater {
-    /// Starts the thread.
+    /// Starts the repeater thread.
     pub(crate) fn start(groups: BTreeMap<GroupId, Members>) -> io::Result<Self> {
         let (jobs, taken) = channel();
         let (results, repeated) = channel();
@@ -104,7 +109,8 @@ impl Repeater {
         self.send(Job::Session(attach));
     }
 
-    /// Follows the groups to the members of this map, if it is another one.
+    /// Passes the cluster map to the repeater thread if its version has changed, so that repeats go to the current
+    /// members.
     pub(crate) fn on_map(&mut self, map: &Map) {
         if self.map_version.replace(map.version) != Some(map.version) {
             self.send(Job::Map(Box::new(map.clone())));
@@ -117,7 +123,7 @@ impl Repeater {
         self.send(Job::Command(position, payload));
     }
 
-    /// How many repeats have no result yet.
+    /// Returns the number of repeats whose results have not been taken yet.
     pub(crate) const fn pending(&self) -> usize {
         self.pending
     }
@@ -144,13 +150,13 @@ impl Drop for Repeater {
     fn drop(&mut self) {
         self.jobs = None;
         if let Some(thread) = self.thread.take() {
-            // A panic of the thread was printed already, and the run is over in any case.
+            // If the thread panicked, the message was already printed, and the run is over in any case.
             let _ = thread.join();
         }
     }
 }
 
-/// The state of one group: its connection, and the sessions to attach again after a reconnect.
+/// The repeater's state for one group: the connection, and the sessions to attach again after a reconnect.
 struct GroupRepeater {
     members: Members,
     next_member: usize,
@@ -161,7 +167,7 @@ struct GroupRepeater {
     retry_at_ns: u64,
 }
 
-/// The state of the repeating thread.
+/// The state of the repeater thread.
 struct RepeaterThread {
     groups: BTreeMap<GroupId, GroupRepeater>,
     jobs: Receiver<Job>,
@@ -182,7 +188,7 @@ impl RepeaterThread {
         }
     }
 
-    /// Takes all jobs, after a short wait for the first. Returns false if no more will come.
+    /// Waits briefly for a job, and then handles all queued jobs. Returns `false` if the worker has closed the channel.
     fn take_jobs(&mut self, repeated: &mut Vec<RepeatResult>) -> bool {
         let is_waiting = self.groups.values().any(GroupRepeater::is_waiting);
         match self.jobs.recv_timeout(if is_waiting {
@@ -267,7 +273,7 @@ impl GroupRepeater {
         match sent {
             Some(Ok(true)) => {}
             Some(Ok(false)) | None => repeated.push(RepeatResult::GivenUp(position)),
-            // The repeats on this connection are given up with it. This one may be among them already.
+            // Closing the connection gives up all unanswered repeats on it, including this one.
             Some(Err(_)) => self.give_up(None, repeated),
         }
     }
@@ -322,7 +328,8 @@ impl GroupRepeater {
         }
     }
 
-    /// Closes the connection, and gives up the repeats on it.
+    /// Closes the connection, and reports its unanswered repeats as given up. The next connection goes to `leader`, if
+    /// one is given.
     fn give_up(&mut self, leader: Option<NodeId>, repeated: &mut Vec<RepeatResult>) {
         self.members.leader = leader;
         if let Some(link) = self.link.take() {

@@ -1,7 +1,8 @@
-//! A separate connection to the leader of one group, on which commands are sent a second time.
+//! A separate connection to the leader of one Raft group, on which *repeats* are sent. A repeat is a second copy of a
+//! command, which must receive the same output as the original.
 //!
-//! It does not retry, and has no windows. A repeat that is refused, or whose connection is lost, proves nothing and is
-//! given up. Only an output counts as a result.
+//! The connection has no retries and no flow control. A repeat that is refused, or whose connection is lost, says
+//! nothing about the cluster's correctness, and is given up. Only a repeat that receives an output is checked.
 
 use crate::checks::check::CommandPosition;
 use margay_client::operator::{Deadline, Socket};
@@ -14,13 +15,13 @@ use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// How long connecting and the exchange of hellos may take.
+/// The timeout for connecting, and for each step of the handshake.
 const HELLO_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Most bytes that are received at a time.
+/// The maximum number of bytes that one read receives.
 const RECEIVE_BYTES: usize = 16 << 10;
 
-/// The purpose of a request.
+/// A request that was sent and is not yet answered.
 #[derive(Clone, Copy, Debug)]
 enum PendingRequest {
     Attach(SessionId),
@@ -32,20 +33,20 @@ enum PendingRequest {
 pub(crate) enum RepeatResult {
     /// The command was answered with this output.
     Output(CommandPosition, Vec<u8>),
-    /// The repeat has no output to compare.
+    /// The repeat was given up, so there is no output to compare.
     GivenUp(CommandPosition),
 }
 
-/// Whether the connection goes to the right node.
+/// Whether the connected node is the leader of the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leadership {
-    /// The node leads the group, as far as is known.
+    /// No answer has indicated that another node is the leader.
     Here,
-    /// Another node leads the group. This is its id, if it is known.
+    /// The node refused a request because it is not the leader. Holds the leader's id, if the node knows it.
     Elsewhere(Option<NodeId>),
 }
 
-/// The connection, and the requests that have no answer yet.
+/// A connection for repeats, with its attached sessions and its unanswered requests.
 #[derive(Debug)]
 pub(crate) struct RepeatLink {
     stream: Socket,
@@ -58,7 +59,7 @@ pub(crate) struct RepeatLink {
 }
 
 impl RepeatLink {
-    /// Connects and exchanges hellos. After that, reads do not block.
+    /// Connects and performs the handshake (an exchange of `Hello` messages). The socket is non-blocking afterwards.
     pub(crate) fn connect(address: &str) -> io::Result<Self> {
         let resolved = address
             .to_socket_addrs()?
@@ -87,7 +88,7 @@ impl RepeatLink {
         })
     }
 
-    /// Attaches a session to this connection.
+    /// Asks the node to attach a session to this connection, so that the session's commands can be sent on it.
     pub(crate) fn attach(&mut self, attach: &Attach) -> io::Result<()> {
         self.request += 1;
         self.in_flight
@@ -96,7 +97,7 @@ impl RepeatLink {
         self.send()
     }
 
-    /// Sends a command again. Returns false if its session is not attached here yet.
+    /// Sends a command again. Returns `false` if its session is not attached to this connection yet.
     pub(crate) fn send_command(
         &mut self,
         position: CommandPosition,
@@ -117,12 +118,12 @@ impl RepeatLink {
         Ok(true)
     }
 
-    /// Whether a request has no answer yet.
+    /// Returns whether any request is still unanswered.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.in_flight.is_empty()
     }
 
-    /// The commands that were sent and not answered.
+    /// Returns the commands that were sent and are not yet answered.
     pub(crate) fn pending(&self) -> impl Iterator<Item = CommandPosition> + '_ {
         self.in_flight.values().filter_map(|request| match request {
             PendingRequest::Command(position) => Some(*position),
@@ -130,14 +131,16 @@ impl RepeatLink {
         })
     }
 
-    /// Sends the bytes that wait. There are so few that a peer which does not accept them has probably failed.
+    /// Writes the buffered bytes to the socket. A full socket counts as an error: so little is sent that a node which
+    /// does not accept it has probably failed.
     fn send(&mut self) -> io::Result<()> {
         self.stream.write_all(&self.out)?;
         self.out.clear();
         Ok(())
     }
 
-    /// Reads the answers that have arrived. Returns whether the node still leads.
+    /// Reads the answers that have arrived, and appends the results of repeats to `repeated`. Returns whether the node
+    /// still appears to be the leader.
     pub(crate) fn receive(&mut self, repeated: &mut Vec<RepeatResult>) -> io::Result<Leadership> {
         let count = match self.stream.read(&mut self.received) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),

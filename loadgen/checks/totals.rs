@@ -1,7 +1,11 @@
-//! Checks the totals of one group: every command has its own total, and totals rise with the index.
+//! Checks that the commands of one Raft group were each counted once, in the order of the log.
 //!
-//! The answers of different sessions arrive in any order. So each total is kept for a while in a ring, with its index,
-//! and compared with the totals next to it when they arrive. If every pair of neighbours is in order, all totals are.
+//! The state machine `bench` answers each command with the *total*: the number of commands of all sessions so far. No
+//! two commands may have the same total, and totals must rise with the log index.
+//!
+//! The answers of different sessions arrive in any order. Recent totals are therefore kept in a ring buffer with their
+//! indexes, and each new total is compared with the next lower and the next higher total, if those have arrived. If
+//! every pair of neighbours is in order, all totals are.
 //!
 //! ```text
 //!   total     ...  7    8    9   10  ...        9 arrives at index 31:
@@ -11,13 +15,13 @@
 /// A total that contradicts an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TotalsViolation {
-    /// Two commands have the same total. One was counted for the other, or one was counted twice.
+    /// Two commands were answered with the same total.
     Doubled {
         total: u64,
         index: u64,
         other_index: u64,
     },
-    /// A higher total has a lower index.
+    /// Of two consecutive totals, the higher one does not have the higher log index.
     OutOfOrder {
         total: u64,
         index: u64,
@@ -26,14 +30,14 @@ pub(crate) enum TotalsViolation {
     },
 }
 
-/// A total, and the index of its command.
+/// A total, and the log index of the command that was answered with it.
 #[derive(Clone, Copy, Debug, Default)]
 struct AppliedTotal {
     total: u64,
     index: u64,
 }
 
-/// The latest totals of one group.
+/// A ring buffer of the most recent totals of one group.
 #[derive(Debug)]
 pub(crate) struct Totals {
     ring: Vec<AppliedTotal>,
@@ -41,7 +45,7 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    /// Has room for the totals of at least `outstanding` commands under way.
+    /// Creates a ring buffer that is large enough for `outstanding` commands in flight.
     pub(crate) fn new(outstanding: usize) -> Self {
         let size = (outstanding * 4).next_power_of_two().max(4_096);
         Self {
@@ -50,7 +54,7 @@ impl Totals {
         }
     }
 
-    /// Checks the total of a command that was answered, and keeps it.
+    /// Checks the total in a command's answer against its neighbours, and stores it.
     pub(crate) fn on_total(&mut self, total: u64, index: u64) -> Result<(), TotalsViolation> {
         if let Some(duplicate) = self.find(total) {
             return Err(TotalsViolation::Doubled {

@@ -1,36 +1,43 @@
-//! Checks what happens to one key, in a fixed amount of memory however many clients write it at once.
+//! Checks the puts and reads of one key of the state machines `map` and `kv`. The memory needed is constant, however
+//! many clients write the key at once. The rules are:
 //!
-//! * A read never has an older version than one that was acknowledged before it began.
+//! * A linearizable read never returns an older version than one that was acknowledged before the read began.
 //! * At the end, the key has the version and the value of its newest put.
-//! * Each put counts once. In a `map`, each version but the newest was replaced by exactly one put, so all cancel out
-//!   in a sum; a put that was applied twice or lost leaves one over. A `kv` counts the puts of a key itself.
+//! * Each put is applied exactly once.
+//!
+//! A `kv` counts the puts of each key, so the last rule is checked by comparing counts. A `map` has no such count, but
+//! answers each put with the new version and the replaced version. The check adds a hash of the new version to a
+//! *balance*, and subtracts a hash of the replaced version. Every version except the newest is replaced exactly once,
+//! so only the hash of the newest version remains. A put that was lost or applied twice leaves other terms in the
+//! balance.
 
-/// Scrambles a version, so that two mistakes do not cancel out.
+/// Hashes a version, so that two errors are unlikely to cancel out in the balance.
 const fn mix(version: u64) -> u64 {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
     version.wrapping_mul(ODD).rotate_left(32).wrapping_mul(ODD)
 }
 
-/// What a put has answered.
+/// The answer to a successful put.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PutResult {
-    /// Its version, and the one that it replaced.
+    /// The new version of a `map` key, and the version that the put replaced.
     Map(u64, Option<u64>),
-    /// Its revision.
+    /// The revision of a `kv` put, which serves as the key's version.
     Kv(u64),
 }
 
-/// What a read has found. All is 0 if the key is missing.
+/// The answer to a read. If the key is missing, the fields have their default values.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReadResult {
     pub(crate) version: u64,
-    /// The beginning of the value, which names its put.
+    /// The first eight bytes of the value, which identify the put that wrote it.
     pub(crate) stamp: u64,
-    /// The puts of the key, if the machine counts them.
+    /// The number of puts that the key has received. Only a `kv` reports it.
     pub(crate) puts: Option<u64>,
 }
 
-/// What is known of one key.
+/// The expected state of one key: its newest acknowledged version, the stamp (first eight bytes) of that version's
+/// value, and the balance. For a `kv`, the balance is the number of puts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyVersions {
     newest: u64,
@@ -39,14 +46,15 @@ pub(crate) struct KeyVersions {
 }
 
 impl KeyVersions {
-    /// The newest version that was acknowledged.
+    /// Returns the newest version that was acknowledged.
     pub(crate) const fn newest(&self) -> u64 {
         self.newest
     }
 
     pub(crate) fn on_put(&mut self, stamp: u64, put: PutResult) {
         let (version, change) = match put {
-            // The first put replaces what an earlier run has left.
+            // The first put may replace a version from an earlier run. That version was never added to the balance, so
+            // it is not subtracted.
             PutResult::Map(version, _) if self.newest == 0 => (version, mix(version)),
             PutResult::Map(version, old) => {
                 (version, mix(version).wrapping_sub(mix(old.unwrap_or(0))))
@@ -59,7 +67,7 @@ impl KeyVersions {
         }
     }
 
-    /// `least` is the version that the read must have seen.
+    /// Checks the answer to a read. `least` is the oldest version that the read may return.
     pub(crate) const fn on_read(&self, least: u64, found: ReadResult) -> Result<(), &'static str> {
         if found.version < least {
             return Err("a read missed a put that was acknowledged before it");
@@ -70,12 +78,12 @@ impl KeyVersions {
         Ok(())
     }
 
-    /// Learns how many puts a key had before the load.
+    /// Records the number of puts that a `kv` key had received before the load began.
     pub(crate) fn on_begin(&mut self, found: ReadResult) {
         self.balance = found.puts.unwrap_or(self.balance);
     }
 
-    /// All puts are answered.
+    /// Checks the final read of the key, after all puts have been answered.
     pub(crate) fn on_end(&self, found: ReadResult) -> Result<(), &'static str> {
         self.on_read(self.newest, found)?;
         if found.version > self.newest || self.balance != found.puts.unwrap_or(mix(self.newest)) {

@@ -1,4 +1,8 @@
-//! Makes the calls of jobs on the connections to one cluster.
+//! Sends gRPC calls to one cluster that serves etcd's API, and collects their outcomes.
+//!
+//! An *operation* is the unit whose latency is measured. It is a single call, except that a lease operation consists of
+//! four calls in sequence. A `Job` describes one call. One thread drives all connections with `poll`, and each
+//! connection has at most `--in-flight` operations in flight.
 
 use super::http2::CallEvent;
 use super::jobs::{AnswerChecker, Call, Job, Outcome};
@@ -16,24 +20,27 @@ use margay_client::clock::now_ns;
 use rustix::event::{Timespec, poll};
 use std::collections::VecDeque;
 
-/// How long the writes of a load that was stopped may take to arrive, before its keys are removed.
+/// The longest wait for operations that are still in flight when the driver is dropped. It applies only with
+/// `--remove-keys`, where a late write could otherwise recreate a key after its removal.
 const SETTLE_NS: u64 = 3_000_000_000;
 const READ_BYTES: usize = 256 << 10;
-/// No lease ends by itself in a round, and that of a failed call does not stay for long.
+/// The TTL of the leases. It is long enough that a lease does not expire before it is revoked, and short enough that
+/// the lease of a failed operation soon disappears.
 const LEASE_SECONDS: i64 = 60;
 
-/// The connections to one cluster.
+/// Drives the connections to one cluster.
 pub(super) struct CallDriver<'a> {
     pub(super) options: &'a Etcd,
     stop: &'a StopFlag,
     links: Vec<Link>,
-    /// A link for each operation that may begin.
+    /// One entry for each further operation that may begin: the index in `links` of the connection that it will use.
     free: VecDeque<usize>,
     keys: Keys,
     space: &'a mut QuotaGuard,
     answers: AnswerChecker<'a>,
     buffer: Vec<u8>,
-    /// When the last outcome came, or nothing was under way.
+    /// The time of the last outcome, or the time at which an operation began while none was in flight, whichever is
+    /// later.
     last_progress_ns: u64,
 }
 
@@ -83,7 +90,8 @@ impl<'a> CallDriver<'a> {
         self.links.len() * usize::from(self.options.in_flight) - self.free.len()
     }
 
-    /// Begins an operation, if there is room. Fails if it might fill the store.
+    /// Begins an operation if a connection has capacity for it. Fails if the operation is a write that might bring the
+    /// store too close to its quota.
     pub(super) fn begin(&mut self, job: Job, began_ns: u64) -> Result<(), Failure> {
         if !matches!(job, Job::Get(_) | Job::ReadBack(_)) {
             self.space
@@ -165,7 +173,7 @@ impl<'a> CallDriver<'a> {
         }
     }
 
-    /// Creates the watchers that the options ask for.
+    /// Creates the watchers that the options ask for, and waits until the server has answered each request.
     pub(super) fn watch(&mut self) -> Result<(), Failure> {
         for watcher in 0..self.options.watchers() {
             self.answers.watchers.push(None);
@@ -182,7 +190,7 @@ impl<'a> CallDriver<'a> {
         Ok(())
     }
 
-    /// Does jobs that must not fail.
+    /// Runs all `jobs` to completion. Fails as soon as one of them fails.
     pub(super) fn run_all(mut self, jobs: impl Iterator<Item = Job>) -> Result<(), Failure> {
         let mut jobs = jobs.peekable();
         while jobs.peek().is_some() || !self.is_idle() {
@@ -200,7 +208,7 @@ impl<'a> CallDriver<'a> {
         Ok(())
     }
 
-    /// Has nothing come of any operation for a long time?
+    /// Returns whether no operation has had an outcome for longer than `DRAIN_TIMEOUT`.
     pub(super) fn is_silent(&self) -> bool {
         now_ns().saturating_sub(self.last_progress_ns) > nanoseconds(DRAIN_TIMEOUT)
     }
@@ -212,7 +220,8 @@ impl<'a> CallDriver<'a> {
         }
     }
 
-    /// Sends what waits, and takes what comes until this time at most.
+    /// Runs one iteration of the event loop: flushes the connections, waits for input until `until_ns` at the latest,
+    /// and returns the new outcomes. Also requests the store's size when the quota guard needs it.
     pub(super) fn turn(&mut self, until_ns: u64) -> Result<Vec<Outcome>, Failure> {
         self.stop.check()?;
         if self
@@ -249,7 +258,7 @@ impl<'a> CallDriver<'a> {
         self.links.iter_mut().try_for_each(Link::flush)?;
         let mut polled = Vec::from_iter(self.links.iter().map(Link::poll_fd));
         let wait_ns = until_ns.saturating_sub(now_ns()).min(TURN_NS_MAX);
-        // A signal ends the wait early, and nothing is ready then.
+        // The error is ignored: if a signal interrupts the wait, no socket is marked as ready.
         let _ = poll(
             &mut polled,
             Some(&Timespec {

@@ -1,14 +1,17 @@
-//! As much of HPACK (RFC 7541) as a generator needs: it writes a few constant fields, and reads only why a call failed.
+//! Implements the part of HPACK (the header compression of HTTP/2, RFC 7541) that the generator needs. It encodes the
+//! few header fields of a gRPC request, and decodes just enough of a response to show why a call failed.
 
-/// `:method: POST` and `:scheme: http` in the static table.
+/// The fields `:method: POST` and `:scheme: http`, encoded as indexes into the static table.
 const POST_HTTP: [u8; 2] = [0x83, 0x86];
-/// The same with `https`. Only then does etcd look at the certificate for its user.
+/// The fields `:method: POST` and `:scheme: https`. etcd takes the user from the client certificate only if the scheme
+/// is `https`.
 const POST_HTTPS: [u8; 2] = [0x83, 0x87];
-/// The index of the newest field of the dynamic table.
+/// The index of the newest field in the dynamic table.
 const NEWEST: usize = 62;
 
-/// The characters of the Huffman code by the length of their codes, from 5 bits on. The code is canonical, so that
-/// determines it. No error of etcd has a rarer character.
+/// The characters of HPACK's Huffman code, grouped by code length from 5 to 12 bits. The code is canonical, so this
+/// table determines the code of each character. Characters with longer codes are omitted, because etcd's error messages
+/// do not contain them.
 const CHARACTERS: [&str; 8] = [
     "012aceiost",
     " %-./3456789=A_bdfghlmnpru",
@@ -20,11 +23,12 @@ const CHARACTERS: [&str; 8] = [
     "#>",
 ];
 
-/// Writes each field whole once, and then as its index, as the clients of etcd do. Its few fields never fill the table.
+/// Encodes request headers. As in etcd's clients, a field is sent as a literal the first time, and afterwards as its
+/// index in the dynamic table. There are too few fields to fill the table, so eviction is not implemented.
 #[derive(Debug, Default)]
 pub(super) struct Encoder {
     values: Vec<String>,
-    /// Every request shows it.
+    /// The authentication token, which is sent with every request.
     pub(super) token: Option<String>,
     pub(super) is_https: bool,
 }
@@ -54,7 +58,7 @@ impl Encoder {
     }
 }
 
-/// Writes a number that begins in the seven bits after a flag.
+/// Writes an HPACK integer with a 7-bit prefix. `flag` supplies the highest bit of the first byte.
 fn put_number(flag: u8, number: usize, out: &mut Vec<u8>) {
     let low = |number: usize| number.to_le_bytes()[0] & 0x7f;
     out.push(flag | low(number.min(0x7f)));
@@ -65,8 +69,11 @@ fn put_number(flag: u8, number: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// The values in words that a block spells out. In the block that ends a failed call, the message is among them, unless
-/// an earlier call had the same one.
+/// Returns the literal values of a header block as one string, without numbers, the content type and the encoding
+/// `identity`.
+///
+/// For the block that ends a failed call, the result includes the error message. The exception is a message that the
+/// server has sent before, and therefore sends as an index: the decoder keeps no dynamic table.
 pub(super) fn literal_values(mut block: &[u8]) -> Option<String> {
     let mut values = Vec::new();
     while let Some(first) = block.first() {
@@ -117,13 +124,13 @@ fn take_text(bytes: &mut &[u8]) -> Option<String> {
     })
 }
 
-/// It ends at the padding, or at a rare character.
+/// Decodes a Huffman-coded string. Stops at the padding, or at the first character that is not in `CHARACTERS`.
 fn decode_huffman(bytes: &[u8]) -> String {
     let mut bits = bytes
         .iter()
         .flat_map(|byte| (0..8).rev().map(move |at| usize::from(byte >> at & 1)));
     let character = || {
-        // How far the bits so far are beyond the codes that are shorter.
+        // `offset` is the value of the bits read so far, minus the first code of that length.
         let mut offset = (0..4).try_fold(0, |offset, _| Some(2 * offset + bits.next()?))?;
         for characters in CHARACTERS {
             offset = 2 * offset + bits.next()?;

@@ -1,18 +1,20 @@
-//! The client's side of gRPC on one connection of HTTP/2 (RFC 9113): bytes in, bytes and messages out.
+//! Implements the client side of gRPC on one HTTP/2 connection (RFC 9113).
 //!
-//! A general library costs as much for a call as a door does, and would be half of what is measured.
+//! A general-purpose library spends as much processor time on a call as Margay's etcd proxy does, and would make up
+//! half of the measurement. This implementation does no I/O itself: the caller passes in the received bytes, and sends
+//! the bytes in `Connection::out`.
 
 use super::hpack::{self, Encoder};
 use std::collections::{BTreeMap, VecDeque};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEAD_BYTES: usize = 9;
-/// What both sides take without being asked.
+/// The default maximum size of a frame's payload, which both sides accept without negotiation.
 const FRAME_BYTES_MAX: usize = 1 << 14;
 const FIRST_WINDOW_BYTES: u32 = 65_535;
-/// What this side lets the other send. Half of it is given back at once.
+/// The receive window of the connection and of each stream. It is replenished whenever more than half has been used.
 const WINDOW_BYTES: u32 = 1 << 30;
-/// A flag and a length come before each message of gRPC.
+/// The size of the prefix of each gRPC message: a compression flag and a length.
 const PREFIX_BYTES: usize = 5;
 
 const DATA: u8 = 0;
@@ -29,20 +31,20 @@ const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 
-/// The kind of a frame, its flags and its stream.
+/// The fields of a frame header: the type, the flags and the stream id.
 type Head = (u8, u8, u32);
 
-/// What a call brings.
+/// A response or a failure of one call.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum CallEvent<'a> {
-    /// The answer of a call that has ended, or the next message of one that stays open.
+    /// The response of a unary call, or the next message of a streaming call.
     Message(&'a [u8]),
-    /// The call has ended without an answer, perhaps for this reason.
+    /// The call ended without a response. Holds the reason, if it is known.
     Failure(Option<String>),
 }
 
 impl CallEvent<'_> {
-    /// The answer, or why there is none.
+    /// Decodes the response. Returns the reason as an error if the call failed or the message is malformed.
     pub(super) fn decoded<Answer: prost::Message + Default>(self) -> Result<Answer, String> {
         match self {
             Self::Message(bytes) => Answer::decode(bytes).map_err(|it| it.to_string()),
@@ -59,16 +61,17 @@ struct Stream<Tag> {
     taken_bytes: u32,
 }
 
-/// A connection whose calls each have a `Tag`.
+/// The protocol state of one connection. The caller gives each call a `Tag`, which is passed back with the call's
+/// events.
 #[derive(Debug)]
 pub(super) struct Connection<Tag> {
-    /// What the socket should send.
+    /// The bytes that the caller must write to the socket.
     pub(super) out: Vec<u8>,
-    /// Frames that wait for the window, in their order.
+    /// The frames that are held back, in order, until the server enlarges the connection's send window.
     held: VecDeque<Vec<u8>>,
     window_bytes: usize,
     taken_bytes: u32,
-    /// The beginning of a frame.
+    /// The received bytes of a frame that is not complete yet.
     partial: Vec<u8>,
     has_server_preface: bool,
     next_id: u32,
@@ -85,7 +88,8 @@ fn write_frame(out: &mut Vec<u8>, (kind, flags, id): Head, payload: &[u8]) {
     out.extend(payload);
 }
 
-/// Counts received bytes, and opens the window again in time.
+/// Counts received bytes against the window of stream `id` (0 for the connection). Sends `WINDOW_UPDATE` once more than
+/// half of the window is used.
 fn consume_window(taken_bytes: &mut u32, bytes: u32, id: u32, out: &mut Vec<u8>) {
     *taken_bytes += bytes;
     if *taken_bytes > WINDOW_BYTES / 2 {
@@ -129,7 +133,7 @@ impl<Tag: Copy> Connection<Tag> {
         }
     }
 
-    /// All later calls show this token.
+    /// Sets the authentication token that is sent with all later calls.
     pub(super) fn set_token(&mut self, token: String) {
         self.encoder.token = Some(token);
     }
@@ -138,12 +142,13 @@ impl<Tag: Copy> Connection<Tag> {
         self.encoder.is_https = true;
     }
 
-    /// Has the other side spoken HTTP/2 at all?
+    /// Returns whether the server has sent its first `SETTINGS` frame, which shows that it speaks HTTP/2.
     pub(super) const fn has_server_preface(&self) -> bool {
         self.has_server_preface
     }
 
-    /// Begins a call with one request.
+    /// Begins a call and queues its only request. If `stays_open` is set, the stream is not closed after the request,
+    /// and each response is delivered as it arrives.
     pub(super) fn call(
         &mut self,
         path: &'static str,
@@ -213,7 +218,8 @@ impl<Tag: Copy> Connection<Tag> {
         }
     }
 
-    /// Takes bytes of the server. An error says why the connection is of no more use.
+    /// Processes bytes from the server, and passes the events of calls to `deliver`. An error gives the reason why the
+    /// connection cannot be used any more.
     pub(super) fn receive(
         &mut self,
         bytes: &[u8],

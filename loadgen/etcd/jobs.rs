@@ -1,4 +1,8 @@
-//! What calls are for, and what their answers mean.
+//! Defines the kinds of calls to etcd's API, and turns their responses into outcomes.
+//!
+//! An *operation* is the unit whose latency is measured. It is a single call, except that a lease operation consists of
+//! four calls in sequence. Responses are checked against the `Ledger`, which records the revisions that the store has
+//! reported.
 
 use super::http2::CallEvent;
 use super::keys::origin;
@@ -8,56 +12,62 @@ use super::messages::{
 };
 use prost::Message;
 
-/// What a call is for. Most name a key by its number.
+/// The purpose of one call. Except in `Watch`, the first field is the number of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
     Put(u32),
     Get(u32),
     Txn(u32),
-    /// It goes on with the next three, which have the id of the lease.
+    /// The first call of a lease operation. `PutLeased`, `Renew` and `Revoke` follow in this order, and carry the lease
+    /// id.
     Grant(u32),
     PutLeased(u32, i64),
     Renew(u32, i64),
     Revoke(u32, i64),
     ReadBack(u32),
-    /// The stream of the watcher with this number.
+    /// The streaming call of the watcher with this number.
     Watch(u16),
 }
 
-/// A call under way.
+/// A call that is in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Call {
     pub(super) job: Job,
     pub(super) began_ns: u64,
-    /// The newest revision that was known when it was sent: of the store, and of its key.
+    /// Two lower bounds for the revisions in the response, taken when the call was sent. The first is the newest
+    /// acknowledged revision of the store. The second is the newest known revision of the key, or 0 if the call does
+    /// not read the key.
     pub(super) floors: (u64, u64),
 }
 
-/// What has happened to an operation that began at this time.
+/// The outcome of an operation, or the arrival of a watch event. `Done` holds the time at which the operation began, in
+/// nanoseconds.
 #[derive(Debug)]
 pub(super) enum Outcome {
     Done(u64),
-    /// With its reason, if that is known.
+    /// The operation failed. Holds the reason, if it is known.
     Failed(Option<String>),
-    /// A watcher has got its event.
+    /// A watcher received an event. Holds the time at which the put that caused the event began.
     Seen(u64),
 }
 
-/// Turns answers into outcomes, and into the next calls of their jobs.
+/// Checks responses, and turns them into outcomes and into the follow-up calls of lease operations.
 pub(super) struct AnswerChecker<'a> {
     pub(super) ledger: &'a mut Ledger,
-    /// The last revision of each watcher that is created.
+    /// For each watcher, the revision of its last event, or 0 before the first event. `None` until the server has
+    /// answered the request to create the watcher.
     pub(super) watchers: Vec<Option<u64>>,
     pub(super) outcomes: Vec<Outcome>,
     pub(super) follow_ups: Vec<Call>,
-    /// The first answer that cannot be right.
+    /// A description of the first response that broke a rule of the check.
     pub(super) violation: Option<String>,
-    /// Why a watcher has ended.
+    /// The reason why a watcher's stream has ended, if one has.
     pub(super) ended: Option<String>,
 }
 
 impl AnswerChecker<'_> {
-    /// Returns whether the operation of this call is over.
+    /// Handles the response or the failure of a call. Returns whether this completes the call's operation, which is
+    /// never the case for a watcher.
     pub(super) fn take(&mut self, call: Call, event: CallEvent<'_>) -> bool {
         let before = self.follow_ups.len();
         let verdict = match event {
@@ -114,7 +124,8 @@ impl AnswerChecker<'_> {
                     let written = ledger.on_write((key, call.began_ns), of_store, revision(header));
                     written.and(ledger.on_replaced(of_key))
                 }
-                // The comparison has failed, so the key must be newer.
+                // The transaction's comparison failed, so the key must have a newer revision than the one it was
+                // compared with.
                 TxnResponse { step, .. } => ledger.on_read(
                     key,
                     of_key + 1,

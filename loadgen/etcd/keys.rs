@@ -1,7 +1,10 @@
-//! The keys and values of a load on etcd's API.
+//! Generates the keys and values for a load on etcd's API.
+//!
+//! Each value records its key and the time at which its put began. A read can therefore be checked, and the latency of
+//! a watch event can be computed from the event alone.
 //!
 //! ```text
-//!   value   number of its key u32 | start of its put u64 | filler
+//!   value   key number u32 | start time of the put in ns u64 | filler
 //! ```
 
 use super::messages::{PutRequest, RangeRequest};
@@ -12,7 +15,8 @@ use crate::plan::workload::mix;
 const PREFIX: &str = "loadgen/";
 const PREFIX_END: &str = "loadgen0";
 
-/// Kinds of Kubernetes, with about the size of an object. A kind that is listed twice has twice the keys.
+/// The resource types that `--kubernetes` imitates, each with the approximate size of an object in bytes. A type that
+/// is listed twice gets twice as many keys.
 const KINDS: [(&str, usize); 8] = [
     ("leases", 512),
     ("events", 768),
@@ -25,12 +29,12 @@ const KINDS: [(&str, usize); 8] = [
 ];
 const NAMESPACES: u64 = 50;
 
-/// Makes requests for keys, which are known by their numbers.
+/// Builds requests for keys, which the caller identifies by number.
 #[derive(Debug)]
 pub(super) struct Keys {
-    /// `None` for the keys of Kubernetes.
+    /// The generator of key names. `None` with `--kubernetes`, where the names are built from `KINDS`.
     names: Option<KeyNames>,
-    /// Random, so that no disk or network compresses it.
+    /// The bytes that pad a value to its size. They are pseudo-random, so that no disk or network can compress them.
     filler: Vec<u8>,
 }
 
@@ -50,7 +54,7 @@ impl Keys {
         }
     }
 
-    /// A key, and the size of its value.
+    /// Returns the name of a key, and the size of its value in bytes.
     fn of(&mut self, key: u32) -> (Vec<u8>, usize) {
         if let Some(names) = &mut self.names {
             return (names.of(key).to_vec(), self.filler.len());
@@ -64,7 +68,7 @@ impl Keys {
         )
     }
 
-    /// The mean size of a key with its value.
+    /// Returns the mean size of a key and its value together.
     pub(super) fn mean_bytes(&mut self) -> u64 {
         let kinds = (0..).take(KINDS.len()).map(|it| self.of(it));
         (kinds.map(|(key, bytes)| key.len() + bytes).sum::<usize>() / KINDS.len()) as u64
@@ -96,7 +100,7 @@ impl Keys {
     }
 }
 
-/// The number of the key of a value, and the start of its put.
+/// Returns the key number and the start time of the put, which are stored at the beginning of a value.
 pub(super) fn origin(value: &[u8]) -> Option<(u32, u64)> {
     let (key, rest) = value.split_first_chunk()?;
     Some((

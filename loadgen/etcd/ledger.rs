@@ -1,34 +1,38 @@
-//! What the generator knows of one store, and which answers cannot be right.
+//! Records the revisions that one etcd store has reported, and checks new responses against them.
 //!
-//! * A write gets a revision of its own, above all that were acknowledged when it was sent.
-//! * A read gets a value of its key, no older than the last write that was acknowledged when it was sent.
-//! * Only one transaction replaces a given version.
-//! * A watcher gets rising revisions, and as many as there were puts (see `round`).
-//! * At the end, each key has its last write. A key with a lease is gone.
+//! The option `--check` enforces these rules:
+//!
+//! * A write gets a unique revision, higher than that of every write that was acknowledged before it was sent.
+//! * A read returns a value that was written to its key. The value is no older than the last write to the key that was
+//!   acknowledged before the read was sent.
+//! * At most one transaction replaces a given version of a key.
+//! * A watcher receives rising revisions (checked in `jobs`), and one event for each put (checked in `round`).
+//! * At the end, each key has the value of its last write. A key that was written with a lease is gone.
 
 use super::keys::origin;
 use super::messages::KeyValue;
 use crate::plan::etcd::{Etcd, Op};
 use std::collections::BTreeMap;
 
-/// Says what is wrong with an answer.
+/// The result of a check. The error describes what is wrong with the response.
 pub(super) type CheckResult = Result<(), String>;
 
-/// The newest version of a key that is known.
+/// The newest known version of a key.
 #[derive(Clone, Copy, Debug, Default)]
 struct Version {
     revision: u64,
     began_ns: u64,
-    /// A write has failed, and may have been applied all the same.
+    /// Whether a write to the key has failed. Such a write may still have been applied, so the final value is
+    /// uncertain.
     is_unsure: bool,
 }
 
-/// A set of revisions, which mostly follow each other.
+/// A set of revisions. They are mostly consecutive, so they are stored as bitmaps of 64 revisions each.
 #[derive(Debug, Default)]
 struct Revisions(BTreeMap<u64, u64>);
 
 impl Revisions {
-    /// Returns whether it is new.
+    /// Adds a revision, and returns whether it was not in the set before.
     fn insert(&mut self, revision: u64) -> bool {
         let (word, bit) = (
             self.0.entry(revision / 64).or_default(),
@@ -64,7 +68,7 @@ impl Ledger {
         }
     }
 
-    /// The highest revision of a write that was acknowledged.
+    /// Returns the highest revision of any acknowledged write.
     pub(super) const fn newest(&self) -> u64 {
         self.newest
     }
@@ -92,7 +96,8 @@ impl Ledger {
         self.checked_count += 1;
     }
 
-    /// A write is acknowledged. It was sent when [`Self::newest`] was `floor`.
+    /// Records and checks an acknowledged write. `floor` is the value of [`Self::newest`] at the time when the write
+    /// was sent.
     pub(super) fn on_write(
         &mut self,
         (key, began_ns): (u32, u64),
@@ -116,7 +121,8 @@ impl Ledger {
         self.keys[key as usize].is_unsure = true;
     }
 
-    /// A transaction has replaced the version of this revision.
+    /// Records that a transaction has replaced the version with this revision. Fails if another transaction already
+    /// did.
     pub(super) fn on_replaced(&mut self, revision: u64) -> CheckResult {
         self.replaced_revisions
             .insert(revision)
@@ -124,7 +130,7 @@ impl Ledger {
             .ok_or_else(|| format!("two transactions replaced revision {revision}"))
     }
 
-    /// A read is answered. It was sent when the key was known to have the revision `floor`.
+    /// Checks the response to a read. `floor` is the lowest revision that the key may have.
     pub(super) fn on_read(&mut self, key: u32, floor: u64, pair: Option<&KeyValue>) -> CheckResult {
         let found = pair.and_then(|it| Some((it.mod_revision, origin(&it.value)?)));
         let Some((revision, (_, began_ns))) = found.filter(|(_, (own, _))| *own == key) else {
@@ -136,7 +142,7 @@ impl Ledger {
         })
     }
 
-    /// A key is read when nothing is under way any more.
+    /// Checks the final read of a key, after all writes have ended.
     pub(super) fn on_read_back(&mut self, key: u32, pair: Option<&KeyValue>) -> CheckResult {
         let known = self.keys[key as usize];
         let found = pair.map(|it| (it.mod_revision, origin(&it.value)));

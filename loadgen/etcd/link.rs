@@ -1,4 +1,4 @@
-//! One connection to etcd's API: a socket, perhaps TLS, and gRPC on top.
+//! One connection to a server of etcd's API: a TCP socket, optionally TLS, and gRPC on top.
 
 use super::http2::{CallEvent, Connection};
 use super::jobs::Call;
@@ -16,19 +16,21 @@ use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Many times the metrics of etcd.
+/// The maximum number of bytes read from `/metrics`. It is many times the size of etcd's page.
 const METRICS_BYTES_MAX: u64 = 16 << 20;
 
 pub(super) struct Link {
     address: String,
     socket: TcpStream,
     tls: Option<ClientConnection>,
-    /// A call that is no part of the load has no tag.
+    /// The gRPC state. Calls that are not part of the load, such as the login or a status request, have the tag `None`.
     pub(super) connection: Connection<Option<Call>>,
 }
 
 impl Link {
-    /// The connection with this number. As etcd's clients do, it goes on without a token where the users are off.
+    /// Connects, and logs in if the route has a user. `number` selects one of the route's addresses, round-robin.
+    ///
+    /// If the server has authentication disabled, the connection continues without a token, as etcd's clients do.
     pub(super) fn connect(route: &Route, number: usize) -> Result<Self, Failure> {
         let address = &route.addresses[number % route.addresses.len()];
         let mut link =
@@ -43,7 +45,8 @@ impl Link {
         Ok(link)
     }
 
-    /// A number from the page `/metrics` of the first endpoint, if it has one.
+    /// Fetches the page `/metrics` from the first endpoint, and returns the value of the metric `name`. Returns `None`
+    /// if the page or the metric is not available.
     pub(super) fn metric(route: &Route, name: &str) -> Option<f64> {
         fn find(mut stream: impl Read + Write, name: &str) -> Option<f64> {
             stream
@@ -94,8 +97,10 @@ impl Link {
         Ok(link)
     }
 
-    /// Makes one call and waits for it, before [`Self::into_nonblocking`]. The inner error is the refusal of the
-    /// server.
+    /// Makes one call and blocks until it is answered. Must not be used after [`Self::into_nonblocking`].
+    ///
+    /// The outer error is a failure of the connection. The inner error is the reason why the call failed, usually a
+    /// refusal by the server.
     pub(super) fn call_blocking<Answer: Message + Default>(
         &mut self,
         path: &'static str,
@@ -114,7 +119,7 @@ impl Link {
         }
     }
 
-    /// From now on, nothing waits for the socket.
+    /// Switches the socket to non-blocking mode.
     pub(super) fn into_nonblocking(self) -> Result<Self, Failure> {
         self.socket
             .set_nonblocking(true)
@@ -149,7 +154,8 @@ impl Link {
         tls.write_tls(&mut self.socket).map(drop)
     }
 
-    /// Reads once. Returns whether anything was there.
+    /// Reads from the socket once, and passes the events of calls to `deliver`. Returns `false` if no bytes were
+    /// available, or if a blocking read timed out.
     pub(super) fn receive(
         &mut self,
         buffer: &mut [u8],

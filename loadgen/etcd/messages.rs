@@ -1,4 +1,6 @@
-//! The fields of etcd's messages that the generator uses. They share no code with the door that it may judge.
+//! Defines the protobuf messages of etcd's API, with only the fields that the generator uses.
+//!
+//! The definitions share no code with Margay's etcd proxy, because the generator may be used to check that proxy.
 
 use prost::Message;
 
@@ -13,7 +15,7 @@ pub(super) const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
 pub(super) const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
 pub(super) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
-/// The target of a comparison that looks at the revision of the last change.
+/// The value of `Compare::target` that compares the revision of a key's last modification.
 pub(super) const MOD_REVISION: i32 = 2;
 
 #[derive(Clone, PartialEq, Message)]
@@ -54,14 +56,14 @@ pub(super) struct AuthResponse {
     pub(super) token: String,
 }
 
-/// The answer of a put or a revocation.
+/// The response to a put, or to the revocation of a lease.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct PutResponse {
     #[prost(message, optional, tag = "1")]
     pub(super) header: Option<Header>,
 }
 
-/// Also the keys of a watcher, and those to delete.
+/// A key or a range of keys to read. The same fields also select the keys to watch or to delete.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct RangeRequest {
     #[prost(bytes = "vec", tag = "1")]
@@ -76,7 +78,7 @@ pub(super) struct RangeResponse {
     pub(super) kvs: Vec<KeyValue>,
 }
 
-/// Its result is "equal".
+/// The condition of a transaction. etcd's field `result` is omitted, so it has its default, `EQUAL`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Compare {
     #[prost(int32, tag = "2")]
@@ -121,7 +123,7 @@ pub(super) struct TxnResponse {
     pub(super) step: Option<ResponseOp>,
 }
 
-/// The seconds of a grant, or the id of a lease.
+/// A request about a lease. `number` is the TTL in seconds for a grant, and the lease id for a renewal or a revocation.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct LeaseRequest {
     #[prost(int64, tag = "1")]

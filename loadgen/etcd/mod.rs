@@ -1,14 +1,17 @@
-//! The verb `loadgen etcd`: puts load on whatever speaks etcd's API, be it a door of Margay or etcd itself.
+//! Implements the subcommand `loadgen etcd`, which puts load on a server of etcd's API: Margay's etcd proxy, or etcd
+//! itself.
+//!
+//! A *side* is one cluster under test, and a *round* is one measurement of it. With `--against` there are two sides.
+//! Their rounds alternate, so that noise on the host affects both alike. Only keys with the prefix `loadgen/` are
+//! touched.
 //!
 //! ```text
-//!   side ── fills the keys ── round ── round ── reads them back ──> a report of each round, as of `run`
+//!   side ── fills the keys ── round ── round ── reads them back ──> one report per round, as in `loadgen run`
 //!                               │
-//!                             calls ── link ── http2 (hpack)        one thread, about a microsecond a call
-//!                               ├───── jobs ── ledger               what `--check` demands of the answers
-//!                               └───── space                        stops before the store is full
+//!                             calls ── link ── http2 (hpack)        one thread, about a microsecond per call
+//!                               ├───── jobs ── ledger               check the responses for `--check`
+//!                               └───── quota_guard                  stops the load before the store is full
 //! ```
-//!
-//! Two sides take turns, so that a noisy host disturbs both alike. Only keys below `loadgen/` are touched.
 
 mod calls;
 mod hpack;
@@ -100,7 +103,8 @@ fn run_rounds(
     let (started_us, count) = (wall_time().as_micros(), sides.len());
     for round in 1..=options.rounds() {
         for at in side_order(round).into_iter().filter(|at| *at < count) {
-            // The cluster of `--against` is the base.
+            // The second side is the cluster of `--against`. It is the baseline of the comparison, so it gets the first
+            // folder.
             let folder = if count > 1 { SIDES[1 - at] } else { "" };
             let path = out.map(|it| it.path().join(folder).join(format!("{round:03}")));
             let directory = path.map(ReportDirectory::at).transpose()?;
@@ -119,7 +123,8 @@ fn run_rounds(
     sides.iter_mut().try_for_each(|it| it.check(options))
 }
 
-/// Prints what was measured, also after a failure.
+/// Prints the results that were measured, even if the run has failed. Fails if the run did, or if a measurement is
+/// invalid.
 fn conclude(
     verb: &EtcdRun,
     sides: &[Side<'_>],
@@ -150,7 +155,7 @@ fn conclude(
     ended.and(reports.try_for_each(require_valid))
 }
 
-/// `None` unless two sides have finished two rounds.
+/// Compares the two sides. Returns `None` unless there are two sides, and both have completed at least two rounds.
 fn comparison(sides: &[Side<'_>]) -> Option<Comparison> {
     let rounds = sides.get(1)?.reports.iter().zip(&sides[0].reports);
     let complete = rounds.filter(|(a, b)| a.incomplete.is_none() && b.incomplete.is_none());

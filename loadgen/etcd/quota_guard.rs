@@ -1,21 +1,25 @@
-//! Ends the load before it fills a store. A full etcd refuses the writes of all its users, until somebody repairs it.
+//! Stops the load before it fills the store. An etcd that has reached its quota refuses the writes of all its users,
+//! until an operator repairs it.
 //!
-//! The size that a store reports lags behind. So writes that it may not include yet are added by an estimate. If the
-//! store does not tell its size, all writes are.
+//! The guard polls the size of the store, but the reported size lags behind the writes. The guard therefore adds an
+//! estimate for each write that the reported size may not include yet. If the store does not report its size, all
+//! writes are estimated.
 
 use super::messages::StatusResponse;
 use crate::failure::{Exit, Failure};
 
-/// That of etcd, for a store that does not tell its own.
+/// etcd's default quota. It is assumed if neither the store nor `--quota` gives one.
 const QUOTA_DEFAULT_BYTES: u64 = 2 << 30;
 
-/// The rest is for the store's own users, and for the removal of the keys.
+/// The percentage of the quota at which the load stops. The remainder is left for the store's other users, and for the
+/// removal of the generator's keys.
 const FULL_PERCENT: u64 = 80;
 
-/// What a store keeps beside a key and its value. Its pages may be half empty, so all is counted twice.
+/// The estimated bytes that a store needs for each write, in addition to the key and the value. The sum of all three is
+/// doubled, because the store's pages may be half empty.
 const OVERHEAD_BYTES: u64 = 64;
 
-/// etcd commits to its file at this interval.
+/// The pause between two polls of the store's size. etcd commits to its database file at this interval.
 const POLL_INTERVAL_NS: u64 = 100_000_000;
 
 #[derive(Debug, Default)]
@@ -24,15 +28,17 @@ pub(super) struct QuotaGuard {
     size_bytes: u64,
     write_bytes: u64,
     begun_count: u64,
-    /// The writes that were answered at each of the last looks, the oldest first.
+    /// The number of writes that had been answered when each of the last three polls began, oldest first. A reported
+    /// size is assumed to include only the writes of the oldest count.
     answered_counts: [u64; 3],
-    /// The writes that `size_bytes` includes.
+    /// The number of writes that `size_bytes` is assumed to include.
     included_count: u64,
     next_poll_ns: u64,
 }
 
 impl QuotaGuard {
-    /// For puts of this mean size. The lower one counts of the quotas that the store and the user name.
+    /// Creates a guard for puts with a mean size of `put_bytes`. If both the store and the user (`quota_bytes`) give a
+    /// quota, the lower one applies.
     pub(super) fn new(status: &StatusResponse, quota_bytes: Option<u64>, put_bytes: u64) -> Self {
         let reported = Some(status.quota_bytes).filter(|it| *it > 0);
         let mut space = Self {
@@ -48,7 +54,8 @@ impl QuotaGuard {
         space
     }
 
-    /// Counts a write, unless it might be one too many.
+    /// Counts a write that is about to begin. Fails instead if the write might take the store beyond `FULL_PERCENT` of
+    /// its quota.
     pub(super) fn try_write(&mut self) -> Result<(), Failure> {
         let added_bytes = (self.begun_count + 1 - self.included_count) * self.write_bytes;
         if self.size_bytes + added_bytes > self.quota_bytes / 100 * FULL_PERCENT {
@@ -63,7 +70,8 @@ impl QuotaGuard {
         Ok(())
     }
 
-    /// Whether the store should be asked now. One question is under way at most.
+    /// Returns whether the caller should request the store's status now. After returning `true`, it returns `false`
+    /// until `on_status` is called, so that at most one request is in flight.
     pub(super) fn try_begin_poll(&mut self, now_ns: u64, in_flight: u64) -> bool {
         let is_due = now_ns >= self.next_poll_ns && self.included_count < self.begun_count;
         if is_due {
@@ -74,11 +82,12 @@ impl QuotaGuard {
         is_due
     }
 
-    /// `None` if the question was refused, or its connection is gone.
+    /// Records the result of a status request, and schedules the next one. `status` is `None` if the request failed, or
+    /// if its connection was closed.
     pub(super) fn on_status(&mut self, status: Option<&StatusResponse>, now_ns: u64) {
         self.next_poll_ns = now_ns + POLL_INTERVAL_NS;
         if let Some(status) = status {
-            // Free pages of the file are used again before it grows.
+            // Prefer the bytes in use to the file size, because the store reuses free pages before it grows the file.
             self.size_bytes = status.used_bytes.unwrap_or(status.size_bytes);
             self.included_count = self.answered_counts[0];
         }

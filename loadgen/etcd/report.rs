@@ -1,4 +1,5 @@
-//! The object of `loadgen etcd -o json`: a digest of the reports of all rounds. Keys are added, but never renamed.
+//! Builds the JSON output of `loadgen etcd -o json`, which summarises the reports of all rounds of each cluster
+//! ("side"). Later versions may add keys, but must not rename any.
 
 use super::side::Side;
 use crate::load::results::command_line;
@@ -21,7 +22,7 @@ pub(super) fn json(
         without_nulls(json!({"endpoints": it.endpoints(), "rounds": rounds, "checked": it.checked}))
     };
     let ratio = |metric: Metric| {
-        // With watchers, their events are what is measured.
+        // If the report has figures for reads, use those. With watchers, the watch events are recorded as reads.
         let of = |it: &Report| {
             SavedRun::of(it).figure(Figure::Of(metric), it.operations.read.map(|_| "read"))
         };
@@ -57,7 +58,7 @@ fn round(report: &Report) -> Value {
     }))
 }
 
-/// Leaves out the keys without a value.
+/// Removes the keys whose value is `null`.
 fn without_nulls(mut object: Value) -> Value {
     if let Some(keys) = object.as_object_mut() {
         keys.retain(|_, it| !it.is_null());
@@ -65,7 +66,7 @@ fn without_nulls(mut object: Value) -> Value {
     object
 }
 
-/// The least, the median and the greatest.
+/// Returns the minimum, the median and the maximum of the finite values, or `None` if there are none.
 fn min_median_max(values: impl Iterator<Item = f64>) -> Option<[f64; 3]> {
     let mut values: Vec<f64> = values.filter(|it| it.is_finite()).collect();
     values.sort_by(f64::total_cmp);

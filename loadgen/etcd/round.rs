@@ -1,4 +1,8 @@
-//! One measurement of one cluster: a warm-up, the measured time, and the wait for the last answers.
+//! Runs one measurement of one cluster through etcd's API: a warm-up, the measured time, and a wait for the last
+//! answers.
+//!
+//! Without `--rate`, the load is a *closed loop*: a new operation begins whenever another ends. With `--rate`, it is an
+//! *open loop*: a `Pacer` begins operations on a schedule, and their latency counts from the scheduled time.
 
 use super::calls::CallDriver;
 use super::jobs::{Job, Outcome};
@@ -19,27 +23,28 @@ use margay_client::clock::now_ns;
 use rustix::thread::set_current_timer_slack;
 use std::num::NonZeroU64;
 
-/// Watchers read what the puts write.
+/// The kind under which watch events are recorded. They count as reads, and the puts that cause them as writes.
 const EVENTS: Kind = Kind::Read;
 
-/// To the pacer, all connections are one client.
+/// The only client number that the pacer is given. It stands for all connections together.
 const CLIENT: usize = 0;
 
 pub(super) struct Round<'a> {
     calls: CallDriver<'a>,
     console: Console,
     sampler: KeySampler,
-    /// It draws only one kind.
+    /// The source from which the pacer draws the kind of each operation. Here it always yields `kind`.
     workload: Workload,
     kind: Kind,
-    /// `None` in a closed loop.
+    /// The schedule of an open loop. `None` in a closed loop.
     pacer: Option<Pacer>,
     recorder: Recorder,
     start_ns: u64,
     end_ns: u64,
     time_ns: u64,
     stalled_ns: u64,
-    /// Of the whole round, with its warm-up.
+    /// The number of operations that have succeeded. Like the counts of watch events (`seen_count`) and of failed
+    /// operations (`failed_count`), it includes the warm-up.
     done_count: u64,
     seen_count: u64,
     failed_count: u64,
@@ -47,13 +52,13 @@ pub(super) struct Round<'a> {
     failure: Option<String>,
 }
 
-/// What a round has measured, its first failed call, and why it ended early.
+/// The measurements of a round, the first reason given for a failed call, and the failure that ended the round, if any.
 pub(super) type RoundResult = (LoadResult, Option<String>, Result<(), Failure>);
 
 impl<'a> Round<'a> {
     pub(super) fn begin(mut calls: CallDriver<'a>, console: Console) -> Result<Self, Failure> {
         calls.watch()?;
-        // If this fails, sends leave up to 50 microseconds later.
+        // Reduce the kernel's timer slack. If this fails, operations are sent up to 50 microseconds later.
         let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
         let options = calls.options;
         let mut workload = Workload::new(options.size, options.reads(), 0);
@@ -86,7 +91,8 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// Fails if the warm-up does.
+    /// Runs the round. Fails only if the warm-up fails. A later failure is returned in the `RoundResult`, together with
+    /// the measurements so far.
     pub(super) fn measure(mut self) -> Result<RoundResult, Failure> {
         self.run_until(self.start_ns)?;
         let (before, times) = (UsageSample::of_host(), ThreadTimes::now());
@@ -184,7 +190,8 @@ impl<'a> Round<'a> {
                 .begin(job(self.sampler.draw()), intent.intended_ns)?;
             pacer.on_issued();
         }
-        // Taken before the write, which on a shared core may run the server first.
+        // The send time is taken before the socket is written. On a shared core, the write may switch to the server
+        // before it returns.
         pacer.on_flushed(now_ns());
         self.count_unsent();
         Ok(())

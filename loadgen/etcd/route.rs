@@ -1,6 +1,8 @@
-//! The way to one cluster: its addresses, their TLS, and the user.
+//! Holds the settings for connecting to one cluster through etcd's API: the addresses, the TLS configuration and the
+//! user.
 //!
-//! The TLS of Margay's own clients does not fit here: etcd may take clients without a certificate, and needs ALPN.
+//! The TLS configuration of Margay's own clients cannot be reused here, because etcd may accept clients without a
+//! certificate, and requires ALPN.
 
 use crate::failure::Failure;
 use crate::plan::etcd::{Endpoint, TlsFiles};
@@ -12,14 +14,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub(super) struct Route {
-    /// At least one.
+    /// The addresses of the cluster's endpoints. Never empty.
     pub(super) addresses: Vec<String>,
     pub(super) tls: Option<Arc<ClientConfig>>,
     pub(super) user: Option<(String, String)>,
 }
 
 impl Route {
-    /// Addresses without a scheme have TLS if there are files for it.
+    /// Creates the route to a cluster. If no endpoint has a scheme (`http://` or `https://`), TLS is used exactly when
+    /// `files` is given.
     pub(super) fn new(
         endpoints: &[Endpoint],
         files: Option<TlsFiles>,

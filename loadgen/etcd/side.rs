@@ -1,4 +1,5 @@
-//! One cluster behind etcd's API, from the filling of its keys to their removal.
+//! Manages one cluster under test (a *side* of a comparison) through etcd's API. It fills the keys, measures rounds of
+//! load, reads the keys back, and finally removes them if asked to.
 
 use super::calls::CallDriver;
 use super::jobs::Job;
@@ -26,12 +27,12 @@ pub(super) struct Side<'a> {
     ledger: Ledger,
     space: QuotaGuard,
     pub(super) reports: Vec<Report>,
-    /// The answers that `--check` has judged, once it has passed.
+    /// The number of answers that `--check` has verified. `None` until the final check has passed.
     pub(super) checked: Option<u64>,
 }
 
 impl<'a> Side<'a> {
-    /// Asks the store how much room it has. Writes nothing.
+    /// Connects to the cluster, and asks for the store's size and quota. Writes no keys.
     pub(super) fn connect(
         route: Route,
         options: &Etcd,
@@ -46,7 +47,7 @@ impl<'a> Side<'a> {
                 ));
                 StatusResponse::default()
             });
-        // Before 3.6, etcd has its quota only among its metrics.
+        // Before version 3.6, etcd reports its quota only in its metrics.
         if status.quota_bytes == 0 {
             let reported = Link::metric(&route, "etcd_server_quota_backend_bytes");
             status.quota_bytes = reported.map_or(0, rounded);
@@ -96,7 +97,8 @@ impl<'a> Side<'a> {
             .run_all((0..options.keys).map(Job::Put))
     }
 
-    /// Measures once. The report is kept even if that fails after the warm-up.
+    /// Runs one round of load, and adds its report to `reports`. The report is added even if the round fails, unless it
+    /// fails before the end of the warm-up.
     pub(super) fn measure(
         &mut self,
         options: &Etcd,
@@ -128,7 +130,7 @@ impl<'a> Side<'a> {
         ended.map(|()| report)
     }
 
-    /// Reads all keys back, if the load is checked.
+    /// Reads back and verifies every key that was written, if `--check` is given.
     pub(super) fn check(&mut self, options: &Etcd) -> Result<(), Failure> {
         if options.check {
             let written = self.ledger.written_keys();
@@ -143,7 +145,8 @@ impl<'a> Side<'a> {
         Ok(())
     }
 
-    /// Removes the keys, or says that they stay. A compaction would take the history of the store's own users, too.
+    /// Deletes the generator's keys if `--remove-keys` is given, and otherwise prints that they remain. The store is
+    /// not compacted, because that would also discard the history of other users' keys.
     pub(super) fn clean_up(&self, options: &Etcd) -> Result<(), Failure> {
         let name = self.name();
         if !options.remove_keys {

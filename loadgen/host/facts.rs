@@ -1,10 +1,10 @@
-//! Facts about this machine: its kernel, cores and processor, and the disk that holds a directory.
+//! Collects facts about the host for a report: its kernel, cores and processor, and the disk that holds a directory.
 
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The machine that a report is about.
+/// A description of the host on which the generator runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Host {
     /// The release of the kernel.
@@ -13,22 +13,22 @@ pub(crate) struct Host {
     pub(crate) cores: usize,
     /// The model of the processor.
     pub(crate) cpu: String,
-    /// The disk that holds the data of the nodes that were started, or the directory that was measured.
+    /// The disk that holds the data of the nodes that loadgen started, or the directory that `loadgen floor` measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<Disk>,
-    /// Whether it is a virtual machine.
+    /// Whether the host is a virtual machine.
     #[serde(rename = "virtual")]
     pub(crate) is_virtual: bool,
 }
 
-/// What is known about a disk.
+/// A description of the disk that holds a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Disk {
-    /// The directory that was asked for.
+    /// The path of the directory.
     pub(crate) path: String,
     /// The type of the file system.
     pub(crate) file_system: String,
-    /// `write back` or `write through`, as the kernel reports it.
+    /// The mode of the write cache, as the kernel reports it: `write back` or `write through`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) write_cache: Option<String>,
     /// Whether the disk supports writes with forced unit access (FUA).
@@ -45,7 +45,7 @@ struct Mount {
 }
 
 impl Host {
-    /// Collects the facts of this machine, and of the disk that holds `directory`.
+    /// Collects the facts about this host, and about the disk that holds `directory`.
     pub(crate) fn of(directory: Option<&Path>) -> Self {
         let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         let uname = rustix::system::uname();
@@ -89,7 +89,8 @@ impl Disk {
     }
 }
 
-/// The mount that holds a path: the one with the longest mount point, and the last one if several are equal.
+/// Returns the mount that contains `path`, which is the one with the longest matching mount point. If several mounts
+/// have that mount point, the last one is returned.
 fn mount_of(mounts: &str, path: &Path) -> Option<Mount> {
     let above = mounts
         .lines()
@@ -109,7 +110,8 @@ fn parse_mount(line: &str) -> Option<Mount> {
     })
 }
 
-/// The sysfs directory with the queue settings of a device. A partition uses the one of its disk.
+/// Returns the sysfs directory with the queue settings of a block device. For a partition, returns the directory of the
+/// whole disk.
 fn queue_of(device: &str) -> Option<PathBuf> {
     let own = fs::canonicalize(format!("/sys/dev/block/{device}")).ok()?;
     own.ancestors()

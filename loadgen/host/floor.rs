@@ -1,10 +1,12 @@
-//! Measures the disk and the network without Margay: no replicated write can be faster than this.
+//! Measures the latency of the disk and the network without Margay. The result is the *floor*: no replicated write can
+//! be faster on this host.
 //!
-//! * Synchronous writes by 1 and by 16 threads, with direct I/O if the file system has it. The file was allocated *and
-//!   written* once before, because the first write to an allocated extent also changes metadata.
-//! * Round trips of a small message over loopback.
+//! * The disk is measured with synchronous writes by 1 and by 16 threads, with direct I/O if the file system supports
+//!   it. The whole file is written once beforehand, because the first write to an extent also changes metadata, even if
+//!   the extent is already allocated.
+//! * The network is measured with round trips of a small message over loopback.
 //!
-//! The file is removed afterwards, also after an error.
+//! The file is removed afterwards, even after an error.
 
 use crate::console::Console;
 use crate::failure::Failure;
@@ -34,13 +36,13 @@ const ALIGNMENT: usize = 4_096;
 const WRITE_SIZES: [usize; 3] = [4 << 10, 16 << 10, 64 << 10];
 const QUEUE_DEPTHS: [usize; 2] = [1, 16];
 
-/// The size of a small command with its frame.
+/// The size of the message in a round trip. It matches a small command with its frame header.
 const MESSAGE_BYTES: usize = 64;
 
 /// How long each row of `loadgen floor` is measured.
 const ROW_TIME: Duration = Duration::from_secs(1);
 
-/// How long each measurement takes for the line of a run. Together they stay well below a second.
+/// How long each of the two measurements in `measure_summary` takes. Together they stay well below a second.
 const SHORT_TIME: Duration = Duration::from_millis(300);
 
 /// The results for writes of one size at one queue depth.
@@ -53,7 +55,7 @@ pub(crate) struct WriteRow {
     us_p99: f64,
 }
 
-/// The results that a run shows in one line.
+/// The short form of the floor, which the report of a run shows in one line.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct FloorSummary {
     pub(crate) sync_write_us_p50: f64,
@@ -73,14 +75,15 @@ struct FloorReport {
 }
 
 impl FloorSummary {
-    /// About how long a replicated write takes: a round trip to the leader, one to a follower, and one
-    /// durable write. The leader's own write takes place at the same time as the follower's.
+    /// Estimates the latency of a replicated write: a round trip to the leader, a round trip to a follower, and one
+    /// durable write. Only one write counts, because the leader and the follower write at the same time.
     pub(crate) fn replicated_write_us(self) -> f64 {
         self.sync_write_us_p50 + 2.0 * self.round_trip_us_p50
     }
 }
 
-/// Measures the line of a run.
+/// Briefly measures the floor for the report of a run. The disk is measured only with the smallest write size and one
+/// thread.
 pub(crate) fn measure_summary(directory: &Path) -> Result<FloorSummary, Failure> {
     let file = ProbeFile::new(directory)?;
     let row = file.measure(WRITE_SIZES[0], 1, SHORT_TIME)?;
@@ -161,7 +164,7 @@ fn text(report: &FloorReport) -> String {
     lines.join("\n")
 }
 
-/// A file on the disk to measure. Every block was written once.
+/// A temporary file on the disk that is measured. Each of its blocks has already been written once.
 struct ProbeFile {
     file: File,
     is_direct: bool,
@@ -188,7 +191,7 @@ impl ProbeFile {
         made.map_err(|error| Failure::of_path("measure the disk", directory, &error))
     }
 
-    /// Keeps `queue_depth` writes under way for the given time.
+    /// Measures synchronous writes of `size_bytes` for the given time, with `queue_depth` threads writing concurrently.
     fn measure(
         &self,
         size_bytes: usize,
@@ -277,7 +280,7 @@ fn measure_round_trips(time: Duration) -> io::Result<Histogram<u64>> {
         sent_ns = now;
     }
     drop(near);
-    // The other end stops when this one is closed. Its result does not matter.
+    // The echo thread ends because `near` was closed. Its result does not matter.
     let _ = echo.join();
     Ok(latencies)
 }

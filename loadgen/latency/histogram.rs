@@ -1,17 +1,19 @@
-//! Records latencies: a histogram for each kind of operation, and a line and a log entry for each second.
+//! Records the latencies of reads and writes, both for each second and for the whole *measured time* (the part of a run
+//! after the warm-up).
 //!
-//! A latency is recorded once, in the histogram of the current second. At the end of the second, this histogram is
-//! added to the total. So the hot path costs one increment.
+//! A latency is recorded only in the histogram of the current second, which keeps the hot path cheap. At the end of
+//! each second, that histogram is summarised, appended to the interval log, and added to the histogram of the whole
+//! run.
 //!
-//! An operation that was never answered is recorded with the time that it had waited, but does not count as done.
-//! Otherwise a cluster that has stopped would look like a fast one with little to do.
+//! An operation that was never answered is recorded with the time that it had waited, but does not count as done. If it
+//! were left out, a cluster that has stopped answering would look like a fast cluster under a light load.
 
 use crate::latency::interval_log::IntervalLog;
 use crate::plan::workload::Kind;
 use hdrhistogram::Histogram;
 
-/// Longest latency that is recorded exactly: one hour, because latencies in an open loop may grow with the run. Longer
-/// ones are recorded as this.
+/// The longest latency that the histograms can hold: one hour. Longer latencies are clamped. The limit is high because,
+/// at a fixed request rate, the latencies of an overloaded cluster grow with the length of the run.
 const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
 
 /// How many significant digits of a latency are kept.
@@ -22,15 +24,15 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// The results of one second of the run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct SecondSummary {
-    /// The number of the second, from 1.
+    /// The number of the second, counted from 1.
     pub(crate) second: u64,
-    /// How many operations were answered per second.
+    /// The rate of answered operations, per second.
     pub(crate) per_s: f64,
-    /// The longest latencies; `None` if nothing was answered.
+    /// The tail latencies of the second. `None` if no measured operation was answered in it.
     pub(crate) longest: Option<TailLatency>,
 }
 
-/// The longest latencies of one second.
+/// The tail latencies of one second, over reads and writes together.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct TailLatency {
     /// The 99th percentile, in microseconds.
@@ -42,11 +44,11 @@ pub(crate) struct TailLatency {
 /// The latencies of one kind of operation, over the whole run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Latencies {
-    /// How many operations were answered.
+    /// The number of answered operations, without those that were scheduled during the warm-up.
     pub(crate) count: u64,
-    /// How many answers came in the measured time, also to operations of the warm-up.
+    /// The number of answers that arrived in the measured time, including answers to operations of the warm-up.
     pub(crate) in_time_count: u64,
-    /// How many operations were never answered, or never sent.
+    /// The number of operations that were never answered, or never sent.
     pub(crate) unanswered_count: u64,
     pub(crate) min_us: f64,
     pub(crate) p50_us: f64,
@@ -57,21 +59,22 @@ pub(crate) struct Latencies {
     pub(crate) max_us: f64,
 }
 
-/// The records of one kind of operation: the current second and the total.
+/// The histograms and counters of one kind of operation, for the current second and for the whole run.
 #[derive(Debug)]
 struct KindRecorder {
     second: Histogram<u64>,
     total: Histogram<u64>,
     log: IntervalLog,
-    /// How many operations were answered.
+    /// The number of answered operations, including `warmup_count`.
     done_count: u64,
-    /// How many of them were due before the measured time. They count for rates, but have no latency here.
+    /// The number of answered operations that were scheduled during the warm-up. They count towards the throughput, but
+    /// their latencies are not recorded.
     warmup_count: u64,
-    /// How many of them were answered before the measured time ended; `None` while it lasts.
+    /// The value of `done_count` at the end of the measured time. `None` until then.
     in_time_count: Option<u64>,
-    /// How many operations were answered before the current second.
+    /// The value of `done_count` at the start of the current second.
     done_before: u64,
-    /// How many operations were answered in each interval of the log.
+    /// The number of operations that were answered in each interval of `log`.
     done_counts: Vec<u64>,
 }
 
@@ -85,7 +88,7 @@ pub(crate) struct Recorder {
     seconds: Vec<SecondSummary>,
 }
 
-/// An empty histogram for latencies in nanoseconds.
+/// Returns an empty histogram for latencies in nanoseconds.
 pub(crate) fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_NS_MAX, DIGITS).expect("the bounds are legal")
 }
@@ -104,12 +107,13 @@ impl KindRecorder {
         }
     }
 
-    /// How many operations were answered in the current second.
+    /// Returns the number of operations that were answered in the current second.
     const fn done(&self) -> u64 {
         self.done_count - self.done_before
     }
 
-    /// Adds an interval of another thread to the current second, and returns its length.
+    /// Adds interval `number` of another recorder to the current second, and returns the interval's length in
+    /// nanoseconds. Returns `None` if there is no such interval.
     fn add_interval(&mut self, other: &Self, number: usize) -> Option<u64> {
         let (counts, length_ns) = other.log.interval(number)?;
         self.second.add(counts).expect("both have the same bounds");
@@ -117,7 +121,8 @@ impl KindRecorder {
         Some(length_ns)
     }
 
-    /// Ends an interval of this length, which began `offset_ns` after the start.
+    /// Moves the latencies of the current second into the log and the total. `offset_ns` is the start of the interval,
+    /// relative to the start of the measured time.
     fn end_interval(&mut self, offset_ns: u64, length_ns: u64) {
         self.done_counts.push(self.done());
         self.done_before = self.done_count;
@@ -130,7 +135,7 @@ impl KindRecorder {
 }
 
 impl Recorder {
-    /// Starts to measure at `started_ns`.
+    /// Creates a recorder whose first second begins at `started_ns`.
     pub(crate) fn new(started_ns: u64) -> Self {
         Self {
             writes: KindRecorder::new(),
@@ -141,7 +146,8 @@ impl Recorder {
         }
     }
 
-    /// What one recorder would hold had it seen the operations of both. Both started together and are finished.
+    /// Returns a recorder that holds the operations of both recorders, second by second. Both must have the same start
+    /// time, and must be finished.
     pub(crate) fn merged(&self, other: &Self) -> Self {
         assert_eq!(self.started_ns, other.started_ns, "threads start together");
         let mut both = Self::new(self.started_ns);
@@ -172,7 +178,8 @@ impl Recorder {
         recorded.second.saturating_record(latency_ns.max(1));
     }
 
-    /// Counts the answer to an operation of the warm-up. A cluster that is behind does nothing else for a while.
+    /// Counts the answer to an operation that was scheduled during the warm-up, without recording its latency. A
+    /// cluster with a backlog may answer only such operations for a while, and would otherwise show no throughput.
     pub(crate) const fn count_warmup_answer(&mut self, kind: Kind) {
         let recorded = self.recorded_mut(kind);
         recorded.done_count += 1;
@@ -185,7 +192,8 @@ impl Recorder {
         recorded.second.saturating_record(age_ns.max(1));
     }
 
-    /// Ends the measured time. Later answers still count for the latencies, but not for the operations per second.
+    /// Marks the end of the measured time. Later answers still count towards the latencies, but not towards the run's
+    /// throughput.
     pub(crate) const fn close(&mut self) {
         self.writes.in_time_count = Some(self.writes.done_count);
         self.reads.in_time_count = Some(self.reads.done_count);
@@ -198,8 +206,8 @@ impl Recorder {
         }
     }
 
-    /// Ends the seconds that are over, and returns the last one that ended. If one turn took several seconds, its
-    /// operations count for the last of them, and the others show none.
+    /// Ends every second that is over at `now_ns`, and returns the summary of the last of them, if any. If several
+    /// seconds end in one call, the operations recorded so far count towards the first, and the others show none.
     pub(crate) fn on_time(&mut self, now_ns: u64) -> Option<SecondSummary> {
         let known = self.seconds.len();
         while now_ns >= self.second_ends_ns {
@@ -210,16 +218,17 @@ impl Recorder {
         last.filter(|_| self.seconds.len() > known)
     }
 
-    /// Ends the last second.
+    /// Ends the recording, including the last, partial second.
     pub(crate) fn finish(&mut self, now_ns: u64) {
         self.on_time(now_ns);
         let rest_ns = now_ns.saturating_sub(self.second_ends_ns - SECOND_NS);
-        // A turn ends slightly late. The short rest after the last second is not shown as a second.
+        // The recording always ends slightly late. A remainder of up to 100 ms is not shown as a second of its own.
         if rest_ns > SECOND_NS / 10 {
             self.end_second(rest_ns);
         } else if self.done() > 0 || !self.writes.second.is_empty() || !self.reads.second.is_empty()
         {
-            // After an outage that lasts to the end, the answers that have waited come now.
+            // If an outage lasts until the end of the run, the delayed answers arrive in this remainder. Show their
+            // latency in the last second.
             if let (Some(rest), Some(last)) = (self.longest(), self.seconds.last_mut()) {
                 let longest = last.longest.get_or_insert(rest);
                 longest.max_us = longest.max_us.max(rest.max_us);
@@ -228,12 +237,13 @@ impl Recorder {
         }
     }
 
-    /// How many operations were answered in the current second.
+    /// Returns the number of reads and writes that were answered in the current second.
     const fn done(&self) -> u64 {
         self.writes.done() + self.reads.done()
     }
 
-    /// The tail of the current second. Operations that were given up do not make one: without answers, it is a gap.
+    /// Returns the tail latencies of the current second. Returns `None` for a second without answers, even if
+    /// operations were given up in it, so that an outage shows as a gap.
     fn longest(&self) -> Option<TailLatency> {
         let mut both = self.writes.second.clone();
         both.add(&self.reads.second)
@@ -259,12 +269,12 @@ impl Recorder {
         self.end_interval(length_ns);
     }
 
-    /// How many seconds have passed since the start.
+    /// Returns the seconds that have passed since the start of the measured time.
     pub(crate) fn elapsed_s(&self, now_ns: u64) -> f64 {
         now_ns.saturating_sub(self.started_ns) as f64 / 1e9
     }
 
-    /// The results of each second, in order.
+    /// Returns the summary of each second, in order.
     pub(crate) fn seconds(&self) -> &[SecondSummary] {
         &self.seconds
     }
@@ -276,12 +286,13 @@ impl Recorder {
         }
     }
 
-    /// The log of latencies for one kind of operation.
+    /// Returns the interval log of one kind of operation.
     pub(crate) fn log(&self, kind: Kind) -> &IntervalLog {
         &self.recorded(kind).log
     }
 
-    /// The latencies of one kind of operation, after the end of the run.
+    /// Returns the latency statistics of one kind of operation. Call `finish` first, so that the last second is
+    /// included.
     pub(crate) fn latencies(&self, kind: Kind) -> Latencies {
         let recorded = self.recorded(kind);
         let total = &recorded.total;
@@ -308,7 +319,7 @@ impl Recorder {
     }
 }
 
-/// A quantile of the histogram, in microseconds.
+/// Returns a quantile of a histogram of nanoseconds, in microseconds.
 pub(crate) fn quantile_us(histogram: &Histogram<u64>, quantile: f64) -> f64 {
     histogram.value_at_quantile(quantile) as f64 / 1e3
 }

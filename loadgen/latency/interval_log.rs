@@ -1,7 +1,8 @@
-//! Writes the latencies of each second in the standard log format of HdrHistogram (V2), which its viewers can read.
+//! Writes the latencies of each second in HdrHistogram's standard log format (V2), so that existing viewers can read
+//! them.
 //!
-//! Little work is done while the load runs. The counts of a second are kept in the compact form of the library, and
-//! compressed after the run.
+//! To keep the cost low while the load runs, each second's histogram is only serialised in the library's compact form.
+//! It is compressed when the log is written, after the run.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +14,8 @@ use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer,
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Latencies are recorded in nanoseconds, but viewers expect the readable maximum of a line in milliseconds.
+/// The divisor for the maximum that each line of the log shows in plain text. Latencies are recorded in nanoseconds,
+/// but viewers expect that maximum in milliseconds.
 const NS_PER_SHOWN_UNIT: f64 = 1e6;
 
 /// The first line of the file, by which readers recognize the format.
@@ -35,7 +37,7 @@ pub(crate) struct IntervalLog {
 }
 
 impl IntervalLog {
-    /// Adds an interval after all others.
+    /// Appends an interval. `offset_ns` is its start, relative to the start of the log.
     pub(crate) fn add(&mut self, histogram: &Histogram<u64>, offset_ns: u64, length_ns: u64) {
         let mut counts = Vec::new();
         V2Serializer::new()
@@ -48,14 +50,15 @@ impl IntervalLog {
         });
     }
 
-    /// The latencies of an interval and its length in nanoseconds; `None` after the last one.
+    /// Returns the latencies of interval `number`, and its length in nanoseconds. Returns `None` if there is no such
+    /// interval.
     pub(crate) fn interval(&self, number: usize) -> Option<(Histogram<u64>, u64)> {
         let interval = self.intervals.get(number)?;
         let length_ns = u64::try_from(interval.length.as_nanos()).expect("it was made of them");
         Some((interval.counts().expect("`add` wrote them"), length_ns))
     }
 
-    /// Writes the log of a run that started at this time since the epoch.
+    /// Writes the log to `out`. `started` is the start of the log, as a time since the Unix epoch.
     pub(crate) fn write(&self, started: Duration, out: &mut impl io::Write) -> io::Result<()> {
         let started = UNIX_EPOCH + started;
         let mut serializer = V2DeflateSerializer::new();
@@ -78,7 +81,7 @@ impl IntervalLog {
     }
 }
 
-/// Adds all intervals of a written log to a histogram.
+/// Parses a log file, and adds the latencies of all its intervals to `total`.
 pub(crate) fn read_into(log: &[u8], total: &mut Histogram<u64>) -> io::Result<()> {
     for entry in IntervalLogIterator::new(log) {
         let entry = entry.map_err(|_| io::Error::other("it is not a log of HdrHistogram"))?;

@@ -1,30 +1,33 @@
-//! Measures how late the generator itself was. This shows whether the latencies of an open loop can be trusted.
+//! Measures how late the generator itself sends its operations.
+//!
+//! In an *open loop*, operations (called *sends* here) follow a fixed schedule, and their latency counts from the
+//! scheduled time. A slow generator therefore inflates the latencies. Its lateness shows whether they can be trusted.
 //!
 //! ```text
-//!   scheduled ──────── ready ───────────── sent ──────────────── answered
-//!             waits for room     lateness
-//!             in the windows     (of the generator)
-//!   └──────────────────────── latency ─────────────────────────┘
+//!   scheduled ──────────── ready ───────────────── sent ──────────── answered
+//!             waits for a         lateness
+//!             free client         of the generator
+//!   └──────────────────────────── latency ───────────────────────────┘
 //! ```
 //!
-//! A send is ready when it is due and a client has room for it. The wait for room is caused by the cluster, so it is
-//! part of the latency. The time after that is caused by the generator. A run is valid if this time is small compared
-//! with the latencies.
+//! Each client has a limit of operations in flight. A send is *ready* when it is due and some client is below that
+//! limit. The wait until then is caused by the cluster. The time from ready to sent is caused by the generator, and is
+//! the *lateness*. A run is valid only if the lateness is small compared with the latencies.
 
 use crate::latency::histogram::{histogram, quantile_us};
 use hdrhistogram::Histogram;
 
-/// A send is counted as late if it leaves this long after its scheduled time, whatever the reason.
+/// A send counts as late if it leaves more than this long after its scheduled time, whatever the reason.
 const LATE_NS: u64 = 1_000_000;
 
-/// Highest valid lateness, as a share of the latency. Both are 99th percentiles.
+/// The highest ratio of lateness to latency in a valid run. Both are taken at the 99th percentile.
 pub(crate) const LATENESS_SHARE_MAX: f64 = 0.1;
 
-/// Highest valid share of sends that never left. With more, the 99th percentile would only describe the sends that
-/// did.
+/// The highest share of sends that may remain unsent in a valid run. With a higher share, the 99th percentile would
+/// describe only the sends that did leave.
 const UNSENT_SHARE_MAX: f64 = 0.01;
 
-/// The lateness of all sends in the measured time.
+/// The lateness of all sends that were scheduled in the measured time, which follows the warm-up.
 #[derive(Debug)]
 pub(crate) struct Lateness {
     histogram: Histogram<u64>,
@@ -37,28 +40,28 @@ pub(crate) struct Lateness {
 /// How well the generator kept its schedule.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Punctuality {
-    /// The lateness that the generator itself caused: the 99th percentile, in microseconds.
+    /// The 99th percentile of the lateness that the generator itself caused, in microseconds.
     pub(crate) late_us_p99: f64,
-    /// The greatest such lateness.
+    /// The maximum lateness that the generator itself caused, in microseconds.
     pub(crate) late_us_max: f64,
-    /// How many sends left more than a millisecond after their scheduled time, whatever the reason.
+    /// The number of sends that left more than a millisecond after their scheduled time, whatever the reason.
     pub(crate) late_count: u64,
-    /// How many sends waited because all windows were full.
+    /// The number of sends that had to wait because all clients were at their limit of operations in flight.
     pub(crate) waited_count: u64,
-    /// How many sends waited longer than the generator's patience, and never left.
+    /// The number of sends that were given up while they waited for a client, and never left.
     pub(crate) unsent_count: u64,
 }
 
-/// The times of one send, before it leaves.
+/// The scheduled time and the ready time of a send that has not left yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Departure {
     pub(crate) intended_ns: u64,
-    /// When a client had room for it. This is the scheduled time if one had room by then.
+    /// The time from which a client could accept the send. It equals `intended_ns` if a client was free by then.
     pub(crate) ready_ns: u64,
 }
 
 impl Lateness {
-    /// Counts no sends until [`Self::measure_from`] is called.
+    /// Creates an empty record, which ignores all sends until [`Self::measure_from`] is called.
     pub(crate) fn new() -> Self {
         Self {
             histogram: histogram(),
@@ -69,12 +72,12 @@ impl Lateness {
         }
     }
 
-    /// Counts the sends that are scheduled for this time or later.
+    /// Starts to count the sends that are scheduled for `from_ns` or later.
     pub(crate) const fn measure_from(&mut self, from_ns: u64) {
         self.from_ns = from_ns;
     }
 
-    /// Records a send that left.
+    /// Records a send that left at `sent_ns`.
     pub(crate) fn on_sent(&mut self, departure: Departure, sent_ns: u64) {
         let Departure {
             intended_ns,
@@ -93,7 +96,7 @@ impl Lateness {
         self.waited_count += u64::from(ready_ns > intended_ns);
     }
 
-    /// Counts a send that waited too long for room, and will not leave.
+    /// Counts a send that was given up while it waited for a client.
     pub(crate) fn on_given_up(&mut self, intended_ns: u64) {
         self.unsent_count += u64::from(intended_ns >= self.from_ns);
     }
@@ -109,7 +112,7 @@ impl Lateness {
         self
     }
 
-    /// The result over all counted sends.
+    /// Returns the statistics of all counted sends.
     pub(crate) fn punctuality(&self) -> Punctuality {
         Punctuality {
             late_us_p99: quantile_us(&self.histogram, 0.99),
@@ -122,14 +125,15 @@ impl Lateness {
 }
 
 impl Punctuality {
-    /// Whether these latencies show the cluster rather than the generator. Each is the 99th percentile of one kind of
-    /// operation. False if there are none.
+    /// Returns whether the lateness is small enough that the latencies describe the cluster rather than the generator.
+    /// `latencies_us_p99` has the 99th percentile of each kind of operation. Returns `false` if it is empty.
     pub(crate) fn is_valid_for(&self, latencies_us_p99: impl IntoIterator<Item = f64>) -> bool {
         let least = latencies_us_p99.into_iter().min_by(f64::total_cmp);
         least.is_some_and(|latency| self.late_us_p99 <= latency * LATENESS_SHARE_MAX)
     }
 
-    /// Whether almost all due sends have left, given how many operations were answered.
+    /// Returns whether the unsent operations are at most `UNSENT_SHARE_MAX` of the unsent and answered operations
+    /// together.
     pub(crate) fn is_complete_for(&self, answered_count: u64) -> bool {
         let due_count = (self.unsent_count + answered_count) as f64;
         self.unsent_count as f64 <= due_count * UNSENT_SHARE_MAX

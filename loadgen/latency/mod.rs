@@ -1,4 +1,4 @@
-//! How long operations took, and how late the generator itself was.
+//! Measures how long operations took, and how late the generator itself sent them.
 //!
 //! ```text
 //!   answers ──> histogram ──each second──> interval_log

@@ -1,10 +1,12 @@
-//! The operations that each client has under way, and what happens when their answers arrive.
+//! Tracks the operations that each simulated client has in flight, and checks and records their answers.
 //!
-//! The commands of one session complete in the order in which they were issued. So a queue of times per client is
-//! enough to know how long each command took, and a chain per client gives the expected output.
+//! Each client has one session with a Raft group. The commands of a session complete in the order in which they were
+//! issued, so a queue of start times per client is enough to compute their latencies. The default state machine,
+//! `bench`, answers with the count and a running hash of the session's commands. A `Chain` per client computes the
+//! expected values. `bench` also reports the *total*: the number of commands of all sessions in the group.
 //!
-//! The latency of an operation counts from the time at which it was issued in a closed loop, and from its scheduled
-//! time in an open loop.
+//! In a closed loop, where an answer triggers the next operation, latency counts from the time at which the operation
+//! was issued. In an open loop, where operations follow a schedule, it counts from the scheduled time.
 
 use crate::checks::chain::Chain;
 use crate::checks::check::{Checker, CommandPosition, ObservedTotal};
@@ -27,13 +29,13 @@ pub(crate) struct ClientState {
     pub(crate) group: GroupId,
     /// The id of the session; `None` until it is open.
     pub(crate) session: Option<SessionId>,
-    /// For each command under way, the time from which its latency counts. In the order of the commands.
+    /// For each command in flight, oldest first, the time from which its latency counts.
     writes_ns: VecDeque<u64>,
     reads: usize,
-    /// How many commands were issued so far. This is also the number of the last one.
+    /// The number of commands issued so far, which is also the sequence number of the last one.
     issued: u64,
     chain: Chain,
-    /// The highest index in any answer.
+    /// The highest log index that this client has recorded from an answer.
     seen: Index,
 }
 
@@ -42,14 +44,14 @@ pub(crate) struct ClientState {
 struct PendingRead {
     client: usize,
     issued_ns: u64,
-    /// How many commands of the session were complete when the read was issued.
+    /// The number of the session's commands that were complete when the read was issued.
     completed: u64,
-    /// The newest state of the group that any client had seen at that time.
+    /// The newest state of the group that any client of this thread had seen when the read was issued.
     seen: ObservedTotal,
     key_read: KeyRead,
 }
 
-/// Operations that failed, in the measured time.
+/// The numbers of operations that failed in the measured time, which follows the warm-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Errors {
     pub(crate) writes: u64,
@@ -57,42 +59,44 @@ pub(crate) struct Errors {
 }
 
 impl Errors {
-    /// The number of failed operations of both kinds.
+    /// Returns the number of failed reads and writes together.
     pub(crate) const fn count(self) -> u64 {
         self.writes + self.reads
     }
 }
 
-/// The accounts of all clients.
+/// The state of all clients of one thread.
 #[derive(Debug)]
 pub(crate) struct ClientStates {
     pub(crate) clients: Vec<ClientState>,
     pub(crate) workload: Workload,
     pub(crate) check: Checker,
-    /// `None` unless the machine is `queue`.
+    /// The state of a load on queues. `None` unless the state machine is `queue`.
     pub(crate) queues: Option<QueueLoad>,
-    /// `None` unless the machine is `map` or `kv`.
+    /// The state of a load on keys. `None` unless the state machine is `map` or `kv`.
     pub(crate) keys: Option<KeyLoad>,
-    /// Records latencies; `None` outside the measured time.
+    /// The recorder of latencies. `None` before the measured time, and after its results have been collected.
     pub(crate) recorder: Option<Recorder>,
-    /// Operations that count from an earlier time are not measured. In an open loop, these are the operations of the
-    /// warm-up.
+    /// Operations whose latency counts from before this time are not measured. An open loop sets it to the end of the
+    /// warm-up. In a closed loop it is 0.
     pub(crate) measured_from_ns: u64,
     pub(crate) errors: Errors,
-    /// Clients that may issue more, in the order in which they became free. A client may be in the list several times.
+    /// The clients that may be able to issue more operations, in the order in which they became free. A client may be
+    /// listed several times.
     pub(crate) free: Vec<usize>,
-    /// Clients whose session was lost, and must be opened again.
+    /// The clients whose session was lost, and that need a new one.
     pub(crate) lost: Vec<usize>,
-    /// Clients whose session has opened since this list was last taken.
+    /// The clients whose session has opened since the worker last emptied this list.
     pub(crate) opened: Vec<usize>,
     pub(crate) open_count: usize,
     by_slot: Vec<usize>,
     reads: Vec<Option<PendingRead>>,
     reads_session: bool,
-    /// Whether each read must see everything that any client had seen before.
+    /// Whether a read of a group's total must reflect everything that any client of this thread had seen before the
+    /// read.
     requires_newest: bool,
-    /// The newest state that any client has seen of each group, if reads are issued outside sessions. Later reads must
-    /// not see less.
+    /// The newest state of each group that any client of this thread has seen. It is maintained only if clients read
+    /// totals.
     group_seen: BTreeMap<GroupId, ObservedTotal>,
     refused: Option<Failure>,
     scratch: Vec<u8>,
@@ -112,22 +116,23 @@ impl ClientState {
         }
     }
 
-    /// How many operations are under way.
+    /// Returns the number of this client's operations that are in flight.
     pub(crate) fn outstanding(&self) -> usize {
         self.writes_ns.len() + self.reads
     }
 
-    /// The sequence number of the next command.
+    /// Returns the sequence number of the next command.
     pub(crate) const fn next_sequence(&self) -> SequenceNumber {
         SequenceNumber::new(self.issued + 1)
     }
 
-    /// How many commands are complete. They are always the first ones.
+    /// Returns the number of completed commands. Commands complete in order, so this is also the sequence number of the
+    /// last completed one.
     pub(crate) fn completed(&self) -> u64 {
         self.issued - self.writes_ns.len() as u64
     }
 
-    /// Where the client's command with this number is in the log.
+    /// Returns the identity of this client's command with the given sequence number and log index, for the checker.
     pub(crate) fn position(&self, sequence: SequenceNumber, index: Index) -> CommandPosition {
         CommandPosition {
             group: self.group,
@@ -172,7 +177,8 @@ impl ClientStates {
         states
     }
 
-    /// Makes clients read the totals of groups, outside sessions.
+    /// Declares that reads ask for the total of a group, outside any session, instead of for the session's own count.
+    /// If `is_linearizable` is set, each such read is checked for staleness.
     pub(crate) fn read_totals(&mut self, is_linearizable: bool) {
         self.reads_session = false;
         self.requires_newest = is_linearizable;
@@ -183,7 +189,7 @@ impl ClientStates {
         let state = &mut self.clients[client];
         let capacity = state.writes_ns.capacity();
         *state = ClientState {
-            // Reads that were issued outside the old session are still under way.
+            // Reads that were issued outside the old session are still in flight.
             reads: state.reads,
             ..ClientState::new(key, state.group, capacity)
         };
@@ -203,12 +209,12 @@ impl ClientStates {
         (self.clients.get(client)?.key == key).then_some(client)
     }
 
-    /// Notes that a client issued a read.
+    /// Records that a client has issued a read of the state machine `bench`.
     pub(crate) fn on_read_issued(&mut self, client: usize, query: QueryKey, now_ns: u64) {
         self.on_key_read_issued(client, (query, KeyRead::default()), now_ns);
     }
 
-    /// The same for the read of a key.
+    /// Records that a client has issued a read. `key_read` identifies the key, if the state machine is `map` or `kv`.
     pub(crate) fn on_key_read_issued(
         &mut self,
         client: usize,
@@ -231,12 +237,12 @@ impl ClientStates {
         });
     }
 
-    /// How many operations are under way, over all clients.
+    /// Returns the number of operations in flight, over all clients.
     pub(crate) fn outstanding(&self) -> usize {
         self.clients.iter().map(ClientState::outstanding).sum()
     }
 
-    /// How many commands were applied, by group.
+    /// Returns, for each group, the number of commands that the clients have counted as applied.
     pub(crate) fn counted(&self) -> BTreeMap<GroupId, u64> {
         let mut counted = BTreeMap::new();
         for state in &self.clients {
@@ -245,7 +251,7 @@ impl ClientStates {
         counted
     }
 
-    /// The highest index that was seen in each group.
+    /// Returns, for each group, the highest log index that its clients have recorded.
     pub(crate) fn seen(&self) -> BTreeMap<GroupId, Index> {
         let mut seen: BTreeMap<GroupId, Index> = BTreeMap::new();
         for state in &self.clients {
@@ -255,7 +261,8 @@ impl ClientStates {
         seen
     }
 
-    /// Fails if the cluster refused something for good, or if a rule of the check was broken.
+    /// Fails if a session could not be opened. If `is_checked` is set, also fails if an answer broke a rule of the
+    /// check.
     pub(crate) fn verdict(&self, is_checked: bool) -> Result<(), Failure> {
         if let Some(refused) = &self.refused {
             return Err(refused.clone());
@@ -266,7 +273,7 @@ impl ClientStates {
         Ok(())
     }
 
-    /// Takes in an event from the client library.
+    /// Handles a completion from the client library, such as an answer or the opening of a session.
     pub(crate) fn on_completion(&mut self, completion: Completion<'_>, now_ns: u64) {
         match completion {
             Completion::Command {
@@ -310,7 +317,8 @@ impl ClientStates {
                     self.open_count -= 1;
                 }
             }
-            // Operations have no deadline here, and the machine publishes no events.
+            // These do not occur: the generator's operations have no deadline, and the state machine publishes no
+            // events to its sessions.
             Completion::Pending { .. }
             | Completion::QueryTimedOut { .. }
             | Completion::Event { .. } => {}
@@ -339,7 +347,7 @@ impl ClientStates {
             return self.on_key(Kind::Write, position, result, (issued_ns, now_ns));
         }
         if let Some(queues) = &mut self.queues {
-            // The chain only counts the commands here.
+            // With queues, the chain only counts the commands. Its hash is not used.
             state.chain.advance(&[]);
             match queues.on_outcome(client, outcome) {
                 Ok(true) => return self.record(Kind::Write, (issued_ns, now_ns)),
@@ -422,7 +430,7 @@ impl ClientStates {
         }
     }
 
-    /// Records the sends that were given up before they left, with the time that they had waited.
+    /// Records the scheduled operations that the pacer gave up before sending them, with the time that they had waited.
     pub(crate) fn count_unsent(&mut self, pacer: &mut Pacer, now_ns: u64) {
         while let Some(intent) = pacer.take_given_up() {
             if intent.intended_ns >= self.measured_from_ns
@@ -433,7 +441,8 @@ impl ClientStates {
         }
     }
 
-    /// Records everything that was not answered, with its age, at the end of the run.
+    /// Records every measured operation that is still unanswered at the end of the run, with the time that it has
+    /// waited.
     pub(crate) fn give_up(&mut self, now_ns: u64) {
         let Some(mut recorder) = self.recorder.take() else {
             return;

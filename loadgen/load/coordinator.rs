@@ -1,7 +1,7 @@
-//! Drives the load with one or more threads, and adds up what they measured.
+//! Runs the load on one or more worker threads, and merges their measurements.
 //!
-//! The calling thread sends no load. It reads what the processes have used and carries out faults, both of which would
-//! make a sending thread late.
+//! The calling thread is the *coordinator*, and sends no load. It samples the resource usage of the processes and
+//! injects faults, because either task would delay the operations of a worker.
 
 use crate::checks::repeat::Members;
 use crate::console::Console;
@@ -20,19 +20,22 @@ use std::panic::resume_unwind;
 use std::thread;
 use std::time::Duration;
 
-/// The shortest pause of the calling thread in the measured time: so often a fault looks for its victim.
+/// The shortest pause of the coordinator while it waits for the workers. A fault that is due retries at this interval,
+/// until a node has the role (leader or follower) that the fault targets.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// Its longest pause. The gate wakes it earlier if anything happens.
+/// The longest pause of the coordinator. The `RunBarrier` wakes it earlier when the state of the run changes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Fails if nothing was measured. A later failure stands in place of the tally.
+/// The measurements of a run, and its `RunTally`. The outer error means that the run failed before anything was
+/// measured. A later failure replaces only the tally, so that the measurements can still be reported.
 type DriveResult<Results> = Result<(Results, Result<RunTally, Failure>), Failure>;
 
-/// Ends the run if its thread panics. Otherwise the others would wait for it for ever.
+/// Fails the run if the thread that holds this guard panics. Otherwise the other threads would wait for that thread
+/// forever.
 struct PanicGuard<'a>(&'a RunBarrier);
 
-/// Opens the sessions, warms up, measures, and closes them.
+/// Runs the whole load: opens the sessions, warms up, measures, and closes the sessions.
 pub(crate) fn drive(
     cluster: &mut Cluster,
     options: &Run,
@@ -78,9 +81,11 @@ pub(crate) fn drive(
     Ok((load, barrier.check().and(tally)))
 }
 
-/// Divides the load. Each group gets as many clients as it would with one thread.
+/// Divides the load among the threads. Clients are assigned to groups round-robin across all threads, so each group
+/// gets as many clients as it would with one thread.
 fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
-    // Only repeats need the leaders, and asking a node that is down takes seconds.
+    // The leaders are needed only for the check that sends commands twice. Other runs skip the lookup, because asking a
+    // node that is down takes seconds.
     let leaders = options.is_checked().then(|| cluster.leaders());
     let members = |group| Members {
         leader: leaders.as_ref().and_then(|it| it.get(&group).copied()),
@@ -118,7 +123,7 @@ fn work(
     Ok((measured, ended.and_then(|()| worker.finish()).map_err(fail)))
 }
 
-/// Waits for the start of the measured time, and returns it.
+/// Waits until the warm-up has ended, and returns the start of the measured time.
 fn await_start(barrier: &RunBarrier, warmup: Duration) -> Result<u64, Failure> {
     loop {
         let start_ns = barrier
@@ -132,7 +137,8 @@ fn await_start(barrier: &RunBarrier, warmup: Duration) -> Result<u64, Failure> {
     }
 }
 
-/// Carries out the faults, until all threads have measured and all nodes are back.
+/// Injects the faults when they are due. Returns when all workers have finished measuring, and every killed or paused
+/// node has been restarted or resumed.
 fn await_end(
     barrier: &RunBarrier,
     cluster: &mut Cluster,

@@ -1,10 +1,13 @@
-//! Issues operations in each turn: for each client that became free, or for each send that is due.
+//! Issues the reads and writes of a worker thread, in each iteration of its event loop.
 //!
-//! ```text
-//!   closed loop   a client became free ──> fill its window
-//!   open loop     a send is due ──> the clients that have room, in turn; flushed at once, so that its
-//!                                   departure time is known
-//! ```
+//! Each client may have up to `--in-flight` operations in flight. There are two modes:
+//!
+//! * In a *closed loop*, a client that received an answer issues new operations until it reaches that limit again.
+//! * In an *open loop*, operations follow a schedule. Those that are due go round-robin to the clients that are below
+//!   the limit. They are flushed immediately, so that the time at which they left is known.
+//!
+//! In a checked run on the state machine `bench`, a few commands are also sent a second time, on another connection.
+//! Such a *repeat* must receive the same output as the original.
 
 use crate::checks::repeat_link::RepeatResult;
 use crate::failure::Failure;
@@ -17,13 +20,15 @@ use margay_machine::{Command, CommandHeader, Encode, Query};
 use margay_resources::bench::{Append, Bench, Mine, Total};
 use margay_types::{Index, OperationId, SequenceNumber};
 
-/// One command out of this many is sent twice.
+/// One in every `REPEAT_EVERY` commands of a thread is sent twice.
 const REPEAT_EVERY: u64 = 1_000;
 
-/// Which of them it is. Not the first, because the session may not be attached on the other connection yet.
+/// The position of the repeated command within each `REPEAT_EVERY` commands. It is not the first, because the session
+/// may not be attached to the other connection yet.
 const REPEAT_AT: u64 = REPEAT_EVERY / 2;
 
-/// How many sends of an open loop are encoded before they are flushed. The first of them waits for the others.
+/// The maximum number of operations that an open loop encodes before it flushes them. The limit bounds how long the
+/// first operation waits for the others.
 const SENDS_PER_FLUSH: usize = 256;
 
 const APPEND: OperationId = <Append<'_> as Command<Bench>>::OPERATION;
@@ -52,7 +57,8 @@ impl Worker<'_> {
     fn refill_client(&mut self, client: usize, now_ns: u64) {
         while self.has_capacity(client) {
             let kind = self.states.workload.draw();
-            // The next answer to this client puts it into the list of free clients again.
+            // If the operation is not accepted, stop for now. The client's next answer puts it on the list of free
+            // clients again.
             if !self.issue(client, kind, now_ns) {
                 return;
             }
@@ -66,7 +72,8 @@ impl Worker<'_> {
         pacer.on_time(now_ns, &mut self.states.workload)?;
         self.states.count_unsent(pacer, now_ns);
         while let Some((intent, client)) = pacer.next() {
-            // The next answer to this client tells the pacer that it has room.
+            // Skip a client that cannot accept the operation. The client's next answer makes it available to the pacer
+            // again.
             if !self.has_capacity(client) || !self.issue(client, intent.kind, intent.intended_ns) {
                 continue;
             }
@@ -94,7 +101,7 @@ impl Worker<'_> {
         self.states.clients[client].outstanding() < in_flight
     }
 
-    /// Issues one operation. Its latency counts from `from_ns`. Returns whether the client accepted it.
+    /// Issues one operation, whose latency counts from `from_ns`. Returns whether the operation was issued.
     fn issue(&mut self, client: usize, kind: Kind, from_ns: u64) -> bool {
         match self.states.keys.as_ref().map_or(kind, |it| it.kind(kind)) {
             Kind::Write => self.write(client, from_ns),
@@ -144,8 +151,8 @@ impl Worker<'_> {
         if state.session.is_none() {
             return false;
         }
-        // A leader is asked for the tally of the session. Other members are asked for the total of the group, outside
-        // the session.
+        // A read from the leader asks for the session's own command count and hash. With other values of `--read-from`,
+        // it asks for the group's total command count, outside the session.
         let is_of_session = self.options.readers() == Readers::Leader;
         let question = Question {
             session: is_of_session.then_some(state.key),
@@ -191,7 +198,7 @@ impl Worker<'_> {
         repeater.repeat(position, payload);
     }
 
-    /// Compares the outputs of repeats that were answered.
+    /// Passes the results of finished repeats to the checker, which compares their outputs with those of the originals.
     pub(crate) fn take_repeats(&mut self) {
         let Some(repeater) = &mut self.repeater else {
             return;

@@ -1,10 +1,17 @@
-//! The puts and reads of a load on `map` or `kv`, and what their answers mean.
+//! Issues the puts and reads of a load on the state machines `map` and `kv`, and checks their answers.
 //!
-//! A thread has keys of its own in each of its groups, which its clients there share. So it knows all that happens to
-//! them. A value begins with a stamp: the number of its key, and of its put.
+//! Each thread has its own keys in each Raft group that it uses. That set of keys is called a *share*, and is used by
+//! all of the thread's clients in the group. No other thread writes these keys, so the thread knows every change to
+//! them.
+//!
+//! Each value begins with a 64-bit *stamp* that identifies its put. The lower half is the number of the key, and the
+//! upper half counts the thread's puts.
 //!
 //! ```text
-//!   fill: put each key ──> count: read each, in a checked kv ──> load ──> verify: read each, if checked
+//!   Fill    puts each key once
+//!   Count   reads how many puts each key has received so far (only in a checked run on `kv`)
+//!   Load    puts and reads keys at random
+//!   Verify  reads each key back (only in a checked run)
 //! ```
 
 use crate::checks::versions::{KeyVersions, PutResult, ReadResult};
@@ -23,7 +30,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 const BAD_OUTPUT: &str = "an output is not valid";
 
-/// What a thread does with its keys. Each phase but the load takes each key once.
+/// The phase of a thread's work on its keys. Every phase except `Load` visits each key exactly once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Fill,
@@ -32,22 +39,22 @@ pub(crate) enum Phase {
     Verify,
 }
 
-/// A read that is under way.
+/// A read that is in flight: the number of its key, and the oldest version that it may return.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyRead {
     key: u32,
     least_version: u64,
 }
 
-/// A rule that was broken, and the key.
+/// The description of a broken rule, and the name of the affected key.
 pub(crate) type KeyViolation = (&'static str, String);
 
-/// The keys of one group: `count` of the thread's, from `first` on.
+/// One share: the thread's keys in one group, which are numbered `first..first + count`.
 #[derive(Debug)]
 struct GroupKeys {
     first: u32,
     count: u32,
-    /// Those that the phase has taken.
+    /// The number of keys that the current phase has visited. Not used in `Phase::Load`.
     taken: u32,
     sampler: KeySampler,
 }
@@ -57,22 +64,22 @@ struct GroupKeys {
 pub(crate) struct KeyLoad {
     phase: Phase,
     is_kv: bool,
-    /// The number of this thread, and of all.
+    /// The number of this thread, and the total number of threads.
     threads: (u32, u32),
     names: KeyNames,
     values: Workload,
     versions: Vec<KeyVersions>,
     shares: Vec<GroupKeys>,
-    /// For each client, its share and the stamps of its puts in their order.
+    /// For each client, the index of its share, and the stamps of its puts in flight, oldest first.
     clients: Vec<(usize, VecDeque<u64>)>,
     put_count: u32,
-    /// Operations that have succeeded, and those that have failed, in this phase.
+    /// The numbers of successful and of failed operations in the current phase.
     counts: (u64, u64),
     scratch: Vec<u8>,
 }
 
 impl KeyLoad {
-    /// `groups` has the group of each client.
+    /// Creates the state for one thread. `groups` has the group of each of the thread's clients.
     pub(crate) fn new(options: &Run, thread: u16, groups: &[GroupId], seed: u64) -> Self {
         let (target, threads) = (&options.target, (thread.into(), options.threads.into()));
         let distinct = Vec::from_iter(BTreeSet::from_iter(groups));
@@ -115,7 +122,7 @@ impl KeyLoad {
         self.counts
     }
 
-    /// The kind of the next operation, of which the load has `drawn` one.
+    /// Returns the kind of the next operation. The randomly `drawn` kind applies only in `Phase::Load`.
     pub(crate) const fn kind(&self, drawn: Kind) -> Kind {
         match self.phase {
             Phase::Fill => Kind::Write,
@@ -136,7 +143,8 @@ impl KeyLoad {
         self.shares[self.clients[client].0].taken += u32::from(self.phase != Phase::Load);
     }
 
-    /// Issues a put. Returns `None` unless there was one, and the session accepted it.
+    /// Issues a put for a client. Returns `None` if the phase has no key left for the client, or if the session does
+    /// not accept the command.
     pub(crate) fn put(&mut self, client: usize, to: (&mut Protocol, SessionKey)) -> Option<()> {
         let number = self.next_key(client)?;
         self.put_count = self.put_count.wrapping_add(1);
@@ -149,14 +157,16 @@ impl KeyLoad {
             true => submit::<Kv, _>(to, &kv::Txn::put(key, value)),
             false => submit::<Map, _>(to, &map::Put { key, value }),
         }?;
-        // Its answer will need them, and many keys do not fit into the cache.
+        // Prefetch the key's state, which is needed when the answer arrives. With many keys, it is unlikely to be in
+        // the CPU cache.
         margay_machine::shared::prefetch(&self.versions[number as usize]);
         self.clients[client].1.push_back(stamp);
         self.on_issued(client);
         Some(())
     }
 
-    /// Issues a read, if there is one. `question` has all but its operation.
+    /// Issues a read for a client. Returns `None` if the phase has no key left for the client. The operation in
+    /// `question` is overwritten, and outside `Phase::Load` the read is always linearizable.
     pub(crate) fn read(
         &mut self,
         client: usize,
@@ -185,7 +195,7 @@ impl KeyLoad {
         Some((query, read))
     }
 
-    /// Takes in the outcome of the oldest put of a client. Returns whether it has succeeded.
+    /// Handles the outcome of a client's oldest put in flight. Returns whether the put succeeded.
     pub(crate) fn on_put(
         &mut self,
         client: usize,
@@ -208,7 +218,7 @@ impl KeyLoad {
         self.count(key_of(stamp), put_result.map(|it| it.is_some()))
     }
 
-    /// Takes in the outcome of a read. Returns whether it has succeeded.
+    /// Checks the outcome of a read. Returns whether the read succeeded.
     pub(crate) fn on_read(
         &mut self,
         read: KeyRead,
@@ -247,7 +257,8 @@ impl KeyLoad {
         .unwrap_or_default();
         let stamp = value.first_chunk().map_or(0, |it| u64::from_le_bytes(*it));
         let versions = &mut self.versions[read.key as usize];
-        // At a weak level, a replica may still have what an earlier run has left.
+        // Check the value only if it is not older than the newest acknowledged put. At a weak consistency level, a
+        // replica may still return a value from an earlier run.
         if version >= versions.newest() {
             self.scratch.clear();
             self.values.write_payload(0, stamp, &mut self.scratch);

@@ -1,15 +1,19 @@
-//! Measures the load: what is recorded, and when the measured time ends.
+//! Runs the *measured time* of a worker thread, which follows the warm-up, and decides which operations are recorded.
 //!
 //! ```text
-//!            start                             end of --duration
-//!   warm up ──┼────────────────────────────────────┼───────────────> time
-//!   closed    │ every answer that arrives in here or later
-//!   open      │ every send that is scheduled in here, until its answer
-//!             └── done/s counts these ─────────────┘└── the tail: latencies only
+//!                start                          end of --duration
+//!   ── warm-up ────┼───────── measured time ───────────┼──── tail: wait for answers ────> time
 //! ```
 //!
-//! An operation that is never answered is recorded with its age. If the measured time ends early, the results until
-//! then are kept, and the report says that it is incomplete.
+//! * In a closed loop, where an answer triggers the next operation, every answer that arrives after the start is
+//!   recorded.
+//! * In an open loop, where operations follow a schedule, every operation that is scheduled in the measured time is
+//!   recorded, even if it is answered in the tail.
+//! * The throughput (`done/s`) counts only the answers that arrive in the measured time. Answers in the tail count only
+//!   towards the latencies.
+//!
+//! An operation that is never answered is recorded with the time that it has waited. If the measured time ends early,
+//! the results so far are kept, and the report is marked as incomplete.
 
 use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
@@ -29,13 +33,14 @@ pub(crate) struct Measurement {
     pub(crate) errors: Errors,
     /// How well the generator kept its schedule; `None` in a closed loop.
     pub(crate) lateness: Option<Lateness>,
-    /// How many answers refused a command for the moment.
+    /// The number of responses that refused a command. The client library retries a command after a temporary refusal.
     pub(crate) refused_count: u64,
-    /// For each thread, the share of the measured time in which it was busy.
+    /// For each thread, the fraction of the measured time that it spent running on a core.
     pub(crate) busy: Vec<f64>,
-    /// For each thread, the share in which it waited for a core.
+    /// For each thread, the fraction of the measured time that it spent waiting for a core.
     pub(crate) waiting: Vec<f64>,
-    /// How long a thread did not run at all, in seconds.
+    /// The time for which a thread was stalled, in seconds, for example because the process was suspended. With several
+    /// threads, this is the maximum.
     pub(crate) stalled_s: f64,
 }
 
@@ -62,8 +67,8 @@ impl Measurement {
 }
 
 impl Worker<'_> {
-    /// Records the measured time, and then waits until its operations are answered. If it ends early or answers are
-    /// missing, the reason comes with the results.
+    /// Runs the load for the measured time, and then waits until its operations are answered. Always returns the
+    /// measurements. They come with a failure if the measured time ended early, or if answers are missing.
     pub(crate) fn measure(&mut self, start_ns: u64) -> (Measurement, Result<(), Failure>) {
         let until_ns = start_ns + nanoseconds(self.options.duration);
         self.states.recorder = Some(Recorder::new(start_ns));
@@ -101,8 +106,8 @@ impl Worker<'_> {
         (measured, ended)
     }
 
-    /// Waits until all operations that are due or under way are answered, as long as answers arrive. A cluster that is
-    /// far behind may take long, and the report shows how long.
+    /// Waits until no operation is queued or in flight. Fails if their number does not fall for `DRAIN_TIMEOUT`. There
+    /// is no overall timeout: a cluster with a large backlog may take long, and the reported latencies show how long.
     pub(crate) fn await_answers(&mut self) -> Result<(), Failure> {
         loop {
             let (queued, outstanding) = self.unanswered();
@@ -120,7 +125,7 @@ impl Worker<'_> {
         }
     }
 
-    /// How many sends are due but still wait, and how many operations are under way.
+    /// Returns the number of operations that are due but not yet sent, and the number in flight.
     fn unanswered(&self) -> (usize, usize) {
         let queued = self.pacer.as_ref().map_or(0, Pacer::waiting_count);
         (queued, self.states.outstanding())
@@ -137,7 +142,7 @@ impl Worker<'_> {
     }
 }
 
-/// How long this thread has run, and how long it has waited for a core.
+/// A sample of how long the calling thread has run on a core, and how long it has waited for one.
 pub(crate) struct ThreadTimes([Option<Duration>; 2]);
 
 impl ThreadTimes {
@@ -148,7 +153,8 @@ impl ThreadTimes {
         ])
     }
 
-    /// Both as shares of the seconds since then, in the form of [`Measurement`].
+    /// Returns the running time and the waiting time since this sample, as fractions of `elapsed_s`. Each is a vector,
+    /// to match the fields of [`Measurement`]. A vector has one element, or none if the time is unknown.
     pub(crate) fn shares_of(&self, elapsed_s: f64) -> [Vec<f64>; 2] {
         let now = Self::now();
         let times =
@@ -157,10 +163,10 @@ impl ThreadTimes {
     }
 }
 
-/// The name under which `/proc` shows a thread to itself.
+/// The directory in `/proc` that refers to the calling thread.
 const THIS_THREAD: &str = "thread-self";
 
-/// The time between two readings, if both exist.
+/// Returns the difference between two readings of a time, or `None` if either is missing.
 pub(crate) fn time_between(after: Option<Duration>, before: Option<Duration>) -> Option<Duration> {
     Some(after?.saturating_sub(before?))
 }

@@ -1,16 +1,21 @@
-//! Puts the cluster under load: each thread drives its part of the clients, in a closed or an open loop.
+//! Puts the cluster under load. Each worker thread drives its share of the simulated clients.
 //!
-//! ```text
-//!   crew                   starts the threads, which meet at the gate; adds up their results
-//!     │
-//!   worker ──> issue ──────> the cluster ──────> accounts     what each client has in flight
-//!     │          ▲
-//!     │        pacer         when to send, in an open loop
-//!     │        queues        what to send, if the machine is `queue`
-//!     │        keys          the same for `map` and `kv`; `passes` fills them and reads them back
-//!     └──> measure           what is recorded, and when the measured time ends
-//!          results           what was used meanwhile, and the report of both
-//! ```
+//! In a *closed loop*, a client issues a new operation whenever it receives an answer. In an *open loop*, operations
+//! are issued on a schedule that does not depend on the answers.
+//!
+//! | Module | Purpose |
+//! | --- | --- |
+//! | `coordinator` | starts the worker threads, injects faults, and merges the results |
+//! | `run_barrier` | synchronises the start of the threads, and shares the first failure |
+//! | `worker` | runs the event loop of one thread |
+//! | `issue` | issues the operations |
+//! | `pacer` | decides when to send, in an open loop |
+//! | `client_states` | tracks the operations in flight, and handles their answers |
+//! | `queues` | chooses the commands for the state machine `queue` |
+//! | `keys` | chooses the operations for the state machines `map` and `kv` |
+//! | `passes` | fills the keys before the load, and reads them back afterwards |
+//! | `measure` | decides what is recorded, and when the measurement ends |
+//! | `results` | builds a report from the measurements and the resource usage |
 
 pub(crate) mod client_states;
 pub(crate) mod coordinator;

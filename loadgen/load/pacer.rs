@@ -1,19 +1,23 @@
-//! The open loop: it matches the sends that are due with the clients that have room, and notes when each send left.
+//! Paces an *open loop*, in which operations (called *sends* here) follow a schedule that does not depend on the
+//! cluster's answers.
+//!
+//! Each client has a limit of operations in flight, and is *ready* while it is below that limit. The pacer matches the
+//! sends that are due with ready clients, and records how late each send left.
 //!
 //! ```text
-//!   schedule ──due──> queue ──first in, first out──┐
-//!                                                  ├──> issued ──flushed──> left: its lateness is recorded
-//!   answers ──room──> clients in turn ─────────────┘
+//!   schedule ──due──> queue of sends (FIFO) ──────┐
+//!                                                 ├──> issued ──> flushed: the lateness is recorded
+//!   answers ────────> ready clients (round-robin) ┘
 //! ```
 //!
-//! The cluster never changes the schedule. If all windows are full, a send waits in the queue and keeps its scheduled
-//! time. If a patience is set, the send waits at most that long; after that it is counted, but not sent. Time is an
-//! input, given once at the start of each turn.
+//! If no client is ready, a send waits in the queue and keeps its scheduled time. With `--patience`, a send waits at
+//! most that long. After that it is *given up*: it is counted, but not sent. The pacer reads no clock. The caller
+//! passes in the time.
 //!
 //! Invariants:
-//! * Every send of the schedule is issued once or counted as not sent, up to the end of the schedule. Otherwise the
-//!   run fails.
-//! * A client is in the turn at most once.
+//!
+//! * Every send up to the end of the schedule is either issued once or counted as given up. Otherwise the run fails.
+//! * A client is in the list of ready clients at most once.
 
 use crate::failure::{Exit, Failure};
 use crate::latency::lateness::{Departure, Lateness};
@@ -21,15 +25,15 @@ use crate::plan::schedule::Schedule;
 use crate::plan::workload::{Kind, Workload};
 use std::collections::VecDeque;
 
-/// Most sends that may wait for room: a few seconds at the highest rate. A cluster that is this far behind does not
-/// recover, and its latencies would only show the length of the run.
+/// The maximum number of sends that may wait for a ready client, which is a few seconds of load at the highest rate. A
+/// cluster that is this far behind does not recover, and its latencies would only reflect the length of the run.
 pub(crate) const QUEUE_MAX: usize = 1 << 22;
 
-/// Without a patience, sends wait this long after the end of the schedule. The backlog of an overload would otherwise
-/// load the cluster for many times the length of the run.
+/// Without `--patience`, queued sends are given up this long after the end of the schedule. Otherwise, the backlog of
+/// an overload could keep the cluster busy for many times the length of the run.
 const OVERTIME_NS: u64 = 5_000_000_000;
 
-/// More sends wait for room than [`QUEUE_MAX`].
+/// The error that more than [`QUEUE_MAX`] sends would have to wait for a ready client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QueueFull;
 
@@ -40,30 +44,31 @@ pub(crate) struct ScheduledSend {
     pub(crate) kind: Kind,
 }
 
-/// The clients that have room, in turn. Each is listed once.
+/// The ready clients, in round-robin order. Each client is listed at most once.
 #[derive(Debug)]
 struct ReadyClients {
     queue: VecDeque<usize>,
     is_queued: Vec<bool>,
 }
 
-/// The state between the schedule and the sockets.
+/// Assigns the sends of one thread's schedule to its clients.
 #[derive(Debug)]
 pub(crate) struct Pacer {
     schedule: Schedule,
     /// Sends that are scheduled for this time or later are not sent.
     end_ns: u64,
-    /// A send that waits for room longer than this is not sent.
+    /// The longest time that a send may wait in the queue before it is given up. `u64::MAX` without `--patience`.
     timeout_ns: u64,
     queue: VecDeque<ScheduledSend>,
     ready: ReadyClients,
-    /// Whether sends are due while no client has room.
+    /// Whether a send is due while no client is ready.
     is_waiting: bool,
-    /// When a client had room again after the last such wait.
+    /// The time at which a client last became ready while `is_waiting` was set.
     ready_since_ns: u64,
-    /// The last turn in which no send waited at first. What was due before it was late through the generator's fault.
+    /// The time of the last call to `on_time` that found the queue empty. If a send was due before this time, the delay
+    /// until this time was the generator's fault, not the cluster's.
     woke_ns: u64,
-    /// Sends that waited too long, since this list was last taken.
+    /// The sends that were given up, and that the caller has not taken yet.
     given_up: Vec<ScheduledSend>,
     /// Sends that were issued but not flushed yet.
     unflushed: Vec<Departure>,
@@ -95,7 +100,7 @@ impl ReadyClients {
 }
 
 impl Pacer {
-    /// A pacer without clients that have room.
+    /// Creates a pacer for `clients` clients, none of which is ready yet.
     pub(crate) fn new(schedule: Schedule, clients: usize) -> Self {
         Self {
             schedule,
@@ -115,19 +120,19 @@ impl Pacer {
         }
     }
 
-    /// Gives up sends that wait for room longer than this.
+    /// Sets how long a send may wait in the queue before it is given up.
     pub(crate) const fn give_up_after(mut self, timeout_ns: u64) -> Self {
         self.timeout_ns = timeout_ns;
         self
     }
 
-    /// Measures the sends that are scheduled in this span, and sends nothing after it.
+    /// Measures the lateness of the sends that are scheduled from `start_ns` on, and ends the schedule at `end_ns`.
     pub(crate) const fn measure(&mut self, start_ns: u64, end_ns: u64) {
         self.lateness.measure_from(start_ns);
         self.end_ns = end_ns;
     }
 
-    /// Notes that a client may have room.
+    /// Records that a client may be able to accept another send.
     pub(crate) fn on_client_ready(&mut self, client: usize, now_ns: u64) {
         self.ready.add(client);
         if self.is_waiting {
@@ -166,8 +171,11 @@ impl Pacer {
         Ok(())
     }
 
-    /// The next send, and the client whose turn it is. `None` if no send is due or no client has room. If the client
-    /// accepts the send, the caller must call [`Self::on_issued`]. If not, the client loses its turn for now.
+    /// Returns the oldest queued send, and removes the next ready client from the list to issue it. Returns `None` if
+    /// no send is due or no client is ready.
+    ///
+    /// If the client accepts the send, the caller must call [`Self::on_issued`]. Otherwise the send stays in the queue,
+    /// and the client is not offered another until it is reported as ready again.
     pub(crate) fn next(&mut self) -> Option<(ScheduledSend, usize)> {
         let send = *self.queue.front()?;
         let client = self.ready.take();
@@ -175,12 +183,13 @@ impl Pacer {
         Some((send, client?))
     }
 
-    /// Notes that the first send in the queue was issued.
+    /// Removes the oldest send from the queue, because it was issued.
     pub(crate) fn on_issued(&mut self) {
         let send = self.queue.pop_front();
         let intended_ns = send.expect("what is issued was due").intended_ns;
-        // After a stall, more is due than the windows take. Had the generator run, room would have come that much
-        // earlier.
+        // After the generator has stalled, more sends may be due than the clients can accept. Without the stall, the
+        // clients would have become ready earlier by the length of the oversleep. Move the ready time back by that
+        // much, so that the delay counts as the generator's lateness.
         let overslept_ns = self.woke_ns.saturating_sub(intended_ns);
         self.unflushed.push(Departure {
             intended_ns,
@@ -188,24 +197,25 @@ impl Pacer {
         });
     }
 
-    /// Keeps a client in the turn, because it has room for more.
+    /// Puts a client back on the list of ready clients, because it can accept another send.
     pub(crate) fn requeue_client(&mut self, client: usize) {
         self.ready.add(client);
     }
 
-    /// How many sends were issued but not flushed yet.
+    /// Returns the number of sends that were issued but not yet flushed.
     pub(crate) const fn unflushed_count(&self) -> usize {
         self.unflushed.len()
     }
 
-    /// Notes that all issued sends were passed to the kernel.
+    /// Records that all issued sends were passed to the kernel at `sent_ns`.
     pub(crate) fn on_flushed(&mut self, sent_ns: u64) {
         for departure in self.unflushed.drain(..) {
             self.lateness.on_sent(departure, sent_ns);
         }
     }
 
-    /// When the next send is due. `u64::MAX` while others wait for room, because room comes only with answers.
+    /// Returns the time at which the next send is due. Returns `u64::MAX` after the end of the schedule, and while
+    /// sends are queued. Queued sends need no timer, because only an answer makes a client ready.
     pub(crate) fn due_ns(&self) -> u64 {
         let next_ns = self.schedule.next_ns();
         if self.queue.is_empty() && next_ns < self.end_ns {
@@ -220,7 +230,7 @@ impl Pacer {
         self.given_up.pop()
     }
 
-    /// Gives up all waiting sends, at the end of the run.
+    /// Gives up all queued sends and ends the schedule. Called at the end of the run.
     pub(crate) fn give_up(&mut self) {
         while let Some(send) = self.queue.pop_front() {
             self.lateness.on_given_up(send.intended_ns);
@@ -229,7 +239,7 @@ impl Pacer {
         self.end_ns = 0;
     }
 
-    /// How many sends are due and wait for room.
+    /// Returns the number of sends that are due and wait for a ready client.
     pub(crate) fn waiting_count(&self) -> usize {
         self.queue.len()
     }

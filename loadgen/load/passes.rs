@@ -1,11 +1,13 @@
-//! Goes over all keys of a thread once, outside the measured time: to fill them, and to read them back.
+//! Runs the passes in which a worker thread visits each of its keys once. They fill the keys before the load and read
+//! them back afterwards, and are not measured.
 
 use crate::failure::{Exit, Failure};
 use crate::load::keys::{KeyLoad, Phase};
 use crate::load::worker::{DRAIN_TIMEOUT, Worker};
 
 impl Worker<'_> {
-    /// Gives each key a value, so that the load finds a state of its full size.
+    /// Gives each key a value, so that the state already has its full size when the load begins. A checked run on `kv`
+    /// then reads how many puts each key has received so far.
     pub(crate) fn fill_keys(&mut self) -> Result<(), Failure> {
         self.pass(Phase::Fill)?;
         if self.options.is_checked() && self.options.target.is_kv() {

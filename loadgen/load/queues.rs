@@ -1,8 +1,14 @@
-//! The commands of a load on queues, and what their outputs mean.
+//! Issues the commands of a load on the state machine `queue`, and checks their outputs.
 //!
-//! A thread has one queue in each of its groups, under a name of its own, which its clients there share. A client with
-//! room acknowledges what was taken; or else it takes, if enough items are outstanding; or else it pushes. A take asks
-//! only for items whose push is answered, so one that gets nothing shows a loss.
+//! Each thread has one queue, with a random name, in each Raft group that it uses. The thread's clients in that group
+//! share the queue. A client that can issue a command chooses the first of these that applies:
+//!
+//! 1. It acknowledges items that were taken.
+//! 2. It takes items, if enough are *outstanding* (pushed but not yet acknowledged).
+//! 3. It pushes new items.
+//!
+//! A take asks only for items whose push has been answered. A take that returns nothing therefore shows that items were
+//! lost.
 
 use crate::checks::items::{ItemTracker, Violation};
 use crate::options::Run;
@@ -15,12 +21,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-/// Longer than any fault.
+/// The lease on a taken item, after which the queue would deliver the item again. It is longer than any injected fault.
 const LEASE: Duration = Duration::from_secs(24 * 3_600);
 
 const BAD_OUTPUT: Violation = Violation::new("an output is not valid", None);
 
-/// A command that is under way.
+/// A command that is in flight.
 #[derive(Debug)]
 enum Step {
     Push(Range<u64>),
@@ -29,11 +35,11 @@ enum Step {
     Delete,
 }
 
-/// What a thread does with its queues.
+/// The phase of a thread's work on its queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Load,
-    /// Nothing is pushed any more.
+    /// The remaining items are taken and acknowledged, and no new items are pushed.
     Drain,
     Delete,
 }
@@ -41,9 +47,9 @@ pub(crate) enum Phase {
 #[derive(Debug, Default)]
 struct Queue {
     items: ItemTracker,
-    /// Items whose push is answered, and for which no take has asked.
+    /// The number of items whose push has been answered, and that no take has asked for yet.
     ready_count: u32,
-    /// The numbers and receipts of takes that nobody has begun to acknowledge.
+    /// For each answered take whose acknowledgement has not been issued yet, the numbers and receipts of its items.
     taken: VecDeque<Vec<(u64, Receipt)>>,
     is_deleted: bool,
 }
@@ -54,17 +60,17 @@ pub(crate) struct QueueLoad {
     pub(crate) phase: Phase,
     name: String,
     batch: u32,
-    /// The outstanding items of each queue.
+    /// The number of outstanding items in one queue at which clients take instead of push.
     outstanding: usize,
     workload: Workload,
     queues: BTreeMap<GroupId, Queue>,
-    /// For each client, its group and its commands in their order.
+    /// For each client, its group and its commands in flight, oldest first.
     clients: Vec<(GroupId, VecDeque<Step>)>,
     scratch: Vec<u8>,
 }
 
 impl QueueLoad {
-    /// `groups` has the group of each client.
+    /// Creates the state for one thread. `groups` has the group of each of the thread's clients.
     pub(crate) fn new(options: &Run, groups: &[GroupId], seed: u64) -> Self {
         let queues: BTreeMap<_, _> = groups.iter().map(|it| (*it, Queue::default())).collect();
         let outstanding = options.target.outstanding() as usize;
@@ -85,7 +91,8 @@ impl QueueLoad {
         counts.sum()
     }
 
-    /// Issues the next command of a client. Returns whether there was one, and the session accepted it.
+    /// Issues the next command of a client. Returns `false` if there is nothing to do, or if the session does not
+    /// accept the command.
     pub(crate) fn issue(&mut self, client: usize, to: (&mut Protocol, SessionKey)) -> bool {
         let step = self.try_step(self.clients[client].0, to);
         let is_issued = step.is_some();
@@ -130,7 +137,7 @@ impl QueueLoad {
         }
     }
 
-    /// Takes in the outcome of the oldest command of a client. Returns whether the command has succeeded.
+    /// Checks the outcome of a client's oldest command in flight. Returns whether the command succeeded.
     pub(crate) fn on_outcome(
         &mut self,
         client: usize,
@@ -176,7 +183,7 @@ impl Queue {
                 let answers = decode::<Result<Vec<bool>, Refused>>(output)?.ok();
                 let answers = answers.filter(|it| it.len() == numbers.len());
                 let answers = numbers.iter().zip(answers.ok_or(BAD_OUTPUT)?);
-                // A run that is not checked goes on after a breach, so each item is looked at.
+                // Process every item, even after a violation, because a run that is not checked continues.
                 let results = answers.map(|(number, it)| self.items.on_acknowledged(*number, it));
                 results.fold(Ok(()), Result::and).map(|()| true)
             }
@@ -196,7 +203,8 @@ impl Queue {
         if taken.items.is_empty() {
             return Err(Violation::new("a take got nothing: items were lost", None));
         }
-        // An output has room for only so many.
+        // The size of an output is limited, so a take may return fewer items than it asked for. The others remain
+        // available for later takes.
         let count = u32::try_from(taken.items.len()).map_err(|_| BAD_OUTPUT)?;
         self.ready_count += asked_count.checked_sub(count).ok_or(BAD_OUTPUT)?;
         let (mut receipts, mut result) = (Vec::new(), Ok(()));

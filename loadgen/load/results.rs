@@ -1,4 +1,5 @@
-//! What a measurement has found and used, and its part of a report. It is the same for every protocol.
+//! Combines the measurements of a run with the resources that it used, and builds a report from them. Both
+//! `loadgen run` and `loadgen etcd` use this module.
 
 use crate::failure::Failure;
 use crate::host::facts::Host;
@@ -20,25 +21,26 @@ use margay_wire::admin::CommandTimes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The results of the measured time.
+/// The measurements and the resource usage of the measured time, which follows the warm-up.
 #[derive(Debug)]
 pub(crate) struct LoadResult {
     measured: Measurement,
-    /// When it started, since the epoch.
+    /// The start of the measured time, since the Unix epoch.
     started: Duration,
     server_cpu: Option<Duration>,
     client_cpu: Option<Duration>,
     pub(crate) server_resident_bytes_max: Option<u64>,
     /// How many bytes all nodes wrote to their disks.
     server_written_bytes: Option<u64>,
-    /// The shares of this machine's time that were busy, and stolen.
+    /// The fractions of the host's processor time that were busy, and that were stolen by the hypervisor.
     cores: Option<(f64, f64)>,
     pub(crate) faults: Vec<InjectedFault>,
-    /// Of all nodes that told them at both ends of the measured time.
+    /// The time that sampled commands spent in each stage of a write. It is summed over the nodes that reported it both
+    /// at the start and at the end of the measured time.
     pub(crate) times: CommandTimes,
 }
 
-/// What was used up to one moment.
+/// A sample of the cumulative resource counters of the generator, the host and the nodes.
 pub(crate) struct UsageSample {
     wall_time: Duration,
     server_cpu: Option<Duration>,
@@ -73,7 +75,7 @@ impl LoadResult {
         }
     }
 
-    /// A report that knows nothing of the cluster yet.
+    /// Builds a report from the measurements. The caller fills in the fields that describe the cluster.
     pub(crate) fn report(&self, workload: WorkloadShape) -> Report {
         let measured = &self.measured;
         let operation = |kind, errors| {
@@ -124,7 +126,8 @@ impl LoadResult {
         }
     }
 
-    /// Gives the report its verdict and keeps it, however the run has ended.
+    /// Adds the verdict (whether the measurement is valid) to the report, and saves the report in `out`, even if the
+    /// run has failed. Returns the run's failure, if any, and otherwise the result of saving.
     pub(crate) fn conclude(
         &self,
         report: &mut Report,
@@ -140,7 +143,7 @@ impl LoadResult {
 }
 
 impl UsageSample {
-    /// Without any nodes.
+    /// Samples the generator and its host, but no nodes.
     pub(crate) fn of_host() -> Self {
         Self {
             wall_time: wall_time(),
@@ -153,7 +156,8 @@ impl UsageSample {
     }
 
     pub(crate) fn now(cluster: &Cluster, options: &Run) -> Self {
-        // A killed node takes its counters with it, and the sum of the others would pass for the whole.
+        // With faults, skip the nodes' counters. A killed node loses its counters, and the sum of the others would be
+        // mistaken for that of the whole cluster.
         let processes = cluster.processes().filter(|_| options.fault.is_empty());
         let host = Self::of_host();
         Self {
@@ -168,7 +172,8 @@ impl UsageSample {
     }
 }
 
-/// The words of the command line. Results are passed on, so they have no password.
+/// Returns the arguments of the command line. The password in `--user` is masked, because reports are shared with other
+/// people.
 pub(crate) fn command_line() -> Vec<String> {
     mask_password(std::env::args_os().map(|it| it.to_string_lossy().into_owned()))
 }

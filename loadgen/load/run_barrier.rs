@@ -1,4 +1,5 @@
-//! What the threads of one run share: when they begin, how many have measured, and the first failure.
+//! Synchronises the threads of one run. They share the start time of the load, the number of worker threads that are
+//! still measuring, and the first failure.
 
 use crate::failure::Failure;
 use crate::stop::StopFlag;
@@ -7,10 +8,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread::{self, Thread};
 
-/// The load begins this long after the last thread is ready, so that all have heard of it by then.
+/// The delay between the moment when the last worker is ready and the start of the load. It gives all workers time to
+/// learn the start time.
 const START_DELAY_NS: u64 = 5_000_000;
 
-/// Written a few times in a run, so reading it in every turn costs next to nothing.
+/// The state that the threads of a run share. It is written only a few times per run, so the workers can cheaply read
+/// it in every iteration of their event loops.
 #[derive(Debug)]
 pub(crate) struct RunBarrier {
     unready_count: AtomicU16,
@@ -18,7 +21,8 @@ pub(crate) struct RunBarrier {
     begin_ns: OnceLock<u64>,
     failure: OnceLock<Failure>,
     stop: StopFlag,
-    /// The thread that made the gate. Every change wakes it.
+    /// The thread that created the barrier. It is unparked when all workers are ready, when a worker has finished
+    /// measuring, and when the run fails.
     coordinator: Thread,
 }
 
@@ -34,7 +38,7 @@ impl RunBarrier {
         }
     }
 
-    /// Notes that a thread has opened its sessions.
+    /// Records that a worker is ready to begin the load. The call of the last worker sets the start time.
     pub(crate) fn on_ready(&self) {
         if self.unready_count.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.begin_ns.get_or_init(|| now_ns() + START_DELAY_NS);
@@ -42,12 +46,12 @@ impl RunBarrier {
         }
     }
 
-    /// When the warm-up begins; `None` until all threads are ready.
+    /// Returns the time at which the warm-up begins, or `None` until all workers are ready.
     pub(crate) fn begin_ns(&self) -> Option<u64> {
         self.begin_ns.get().copied()
     }
 
-    /// Notes that a thread has its last answer.
+    /// Records that a worker has finished measuring, and waits for no more answers to measured operations.
     pub(crate) fn on_measured(&self) {
         self.measuring_count.fetch_sub(1, Ordering::AcqRel);
         self.coordinator.unpark();
@@ -57,7 +61,8 @@ impl RunBarrier {
         self.measuring_count.load(Ordering::Acquire) == 0
     }
 
-    /// Ends the run for all threads. Returns the first failure, because later ones are mostly its consequences.
+    /// Fails the run for all threads. Returns the first failure of the run, which may not be this one, because later
+    /// failures are mostly its consequences.
     pub(crate) fn fail(&self, failure: Failure) -> Failure {
         let first = self.failure.get_or_init(|| failure);
         self.coordinator.unpark();

@@ -1,15 +1,18 @@
-//! One thread drives its part of the clients, in a closed loop or an open loop.
+//! Runs one thread of the load generator, which drives its share of the simulated clients.
 //!
 //! ```text
-//!   open sessions ──> warm up ──> measure ──> drain ──> close
-//!
-//!   turn    send bytes that wait, wait for events, receive · read the clock once
-//!           each answer: record, check · issue (see `issue`): for each client that became free, or sends that are due
+//!   open sessions ──> warm up ──> measure ──> wait for the last answers ──> close sessions
 //! ```
 //!
-//! A closed loop measures service time: while a client waits, it issues nothing. An open loop sends by its schedule
-//! (see `pacer`) and measures from the scheduled time. It waits for the answer to every send of the measured time,
-//! because the last latencies count like all others.
+//! Every phase runs the same event loop, one iteration of which is called a *turn*. A turn flushes the sockets, waits
+//! for input, and receives. It then checks and records each answer, and issues new operations (see `issue`).
+//!
+//! In a *closed loop*, a client issues nothing while it is at its limit of operations in flight, so the latencies are
+//! service times. An *open loop* sends on a schedule (see `pacer`), and measures latency from the scheduled time. The
+//! worker also waits for the answers to the last operations, because their latencies count like all others.
+//!
+//! In a checked run on the state machine `bench`, a `Repeater` thread sends a few commands a second time. These
+//! *repeats* must receive the same outputs as the originals.
 
 use crate::checks::check::Checker;
 use crate::checks::repeat::{Members, Repeater};
@@ -36,31 +39,35 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-/// Long enough for sessions to survive pauses of the cluster and of this process.
+/// The session timeout. It is long enough for sessions to survive pauses of the cluster and of this process.
 const SESSION_TIMEOUT_MS: u32 = 30_000;
 
-/// Longest wait in one turn. Signals are checked after it.
+/// The longest wait in one turn. A signal to stop is checked after each turn.
 pub(crate) const TURN_NS_MAX: u64 = 100_000_000;
 
-/// A turn longer than this was not just waiting for answers: this process was stopped, or had no processor.
+/// A turn that takes longer than this counts as a stall. Waiting for answers cannot explain it, so the process must
+/// have been suspended, or have had no processor.
 const STALL_NS_MIN: u64 = 2 * TURN_NS_MAX;
 
 /// The pause between two checks for the results of repeats.
 const REPEATS_POLL_NS: u64 = 1_000_000;
 
-/// The pause between two checks whether the other threads are ready.
+/// The pause between two checks of whether the other threads are ready.
 const BARRIER_POLL_NS: u64 = 1_000_000;
 
-/// How long the phases around the load may take: opening, draining, the last repeats, and closing.
+/// The timeout for opening all sessions.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest wait without progress while answers are outstanding.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout for the results of the last repeats.
 const REPEATS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for closing all sessions.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How late the kernel may wake a thread that waits for a time. The kernel's default is 50 microseconds.
+/// The timer slack: how late the kernel may wake a sleeping thread. The kernel's default is 50 microseconds.
 pub(crate) const TIMER_SLACK_NS: u64 = 1;
 
-/// Some clients of one cluster, and the thread that drives them.
+/// The state of one load thread and its clients.
 #[derive(Debug)]
 pub(crate) struct Worker<'a> {
     pub(crate) options: &'a Run,
@@ -75,36 +82,37 @@ pub(crate) struct Worker<'a> {
     pub(crate) pacer: Option<Pacer>,
     pub(crate) issued_count: u64,
     pub(crate) is_issuing: bool,
-    /// When the last turn ended. `stalled_ns` is the time that turns took beyond `TURN_NS_MAX`, if they stalled.
+    /// The time at which the last turn finished waiting for input. It is used to detect stalls, whose lengths add up in
+    /// `stalled_ns`.
     turned_ns: u64,
     pub(crate) stalled_ns: u64,
 }
 
-/// What one thread has to do.
+/// The part of a run that is assigned to one thread.
 #[derive(Debug)]
 pub(crate) struct Assignment {
-    /// The number of the thread, from 0.
+    /// The number of the thread, counted from 0.
     pub(crate) thread: u16,
-    /// Its part of the load.
+    /// The options of the run, with the clients, connections and rate reduced to this thread's share.
     pub(crate) options: Run,
     pub(crate) endpoints: Vec<String>,
-    /// The group of each of its clients.
+    /// The Raft group of each of the thread's clients.
     pub(crate) groups: Vec<GroupId>,
-    /// The members of all groups of the keyspace.
+    /// The members of each group of the keyspace (the set of groups that the load runs on).
     pub(crate) members: BTreeMap<GroupId, Members>,
 }
 
-/// The results of all commands of the run, including the warm-up.
+/// The counts that the final check needs. They cover all commands of the run, including the warm-up.
 #[derive(Debug)]
 pub(crate) struct RunTally {
-    /// How many commands were applied, by group.
+    /// For each group, the number of commands that the clients have counted as applied.
     pub(crate) counted: BTreeMap<GroupId, u64>,
-    /// The highest index that was seen, by group.
+    /// For each group, the highest log index that the clients have recorded from an answer.
     pub(crate) seen: BTreeMap<GroupId, Index>,
     pub(crate) check: Checker,
-    /// How many items were acknowledged; `None` without queues.
+    /// The number of queue items that were acknowledged. `None` unless the state machine is `queue`.
     pub(crate) items: Option<u64>,
-    /// The newest map that a client has seen.
+    /// The newest version of the cluster map that a client has seen.
     pub(crate) map: Option<Map>,
 }
 
@@ -130,7 +138,7 @@ impl RunTally {
 }
 
 impl<'a> Worker<'a> {
-    /// Opens a session for every client, and fills the keys if the machine has any.
+    /// Opens a session for every client. If the state machine is `map` or `kv`, also gives each key a value.
     pub(crate) fn open(
         assignment: &'a Assignment,
         console: Console,
@@ -202,7 +210,8 @@ impl<'a> Worker<'a> {
             .with("reason", self.last_failure()))
     }
 
-    /// Waits for the other threads, and returns when the load began. Turns keep the sessions alive meanwhile.
+    /// Waits until all threads are ready and the warm-up begins, and returns that time. The event loop keeps running
+    /// meanwhile, to keep the sessions alive.
     fn await_others(&mut self) -> Result<u64, Failure> {
         self.barrier.on_ready();
         loop {
@@ -222,10 +231,12 @@ impl<'a> Worker<'a> {
         self.states.free = (0..clients).collect();
         let now_ns = self.driver.now_ns();
         if let Some(rate) = self.options.rate {
-            // If this fails, sends leave up to 50 microseconds later, and the report shows it.
+            // Reduce the timer slack. If this fails, operations are sent up to 50 microseconds later, and the report
+            // shows that lateness.
             let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
             let arrival = self.options.arrival();
-            // Threads take turns. Otherwise constant arrivals would come in bursts of one for each thread.
+            // Stagger the schedules of the threads. Otherwise, at a constant rate, all threads would send at the same
+            // instants, in bursts.
             let gap_ns = 1_000_000_000 / rate.per_s() / u64::from(self.options.threads);
             let first_ns = begin_ns + gap_ns * u64::from(self.thread);
             let schedule = Schedule::new(rate, arrival, first_ns, mix(self.seed));
@@ -239,13 +250,13 @@ impl<'a> Worker<'a> {
         if now_ns < start_ns {
             self.run_until(start_ns)?;
         }
-        // Of the stalls so far, only one that reaches into the measured time counts.
+        // Discard the stalls of the warm-up, except for the part of a stall that extends into the measured time.
         let late_ns = self.driver.now_ns() - start_ns;
         self.stalled_ns = if late_ns > STALL_NS_MIN { late_ns } else { 0 };
         Ok(start_ns)
     }
 
-    /// Acknowledges all items that are left, and deletes the queues.
+    /// Takes and acknowledges all remaining items, and deletes the queues.
     fn end_queues(&mut self) -> Result<(), Failure> {
         for phase in [Phase::Drain, Phase::Delete] {
             let Some(queues) = &mut self.states.queues else {
@@ -254,7 +265,8 @@ impl<'a> Worker<'a> {
             queues.phase = phase;
             loop {
                 self.states.free = (0..self.states.clients.len()).collect();
-                // One round at a time, so that a cluster which stands still is noticed.
+                // Issue one batch of commands, and then wait for all answers. That wait has a timeout, which detects a
+                // cluster that has stopped.
                 self.is_issuing = true;
                 self.issue_due(self.driver.now_ns())?;
                 self.is_issuing = false;
@@ -267,11 +279,13 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Closes all sessions. No operation is under way any more (see `measure`).
+    /// Ends the run of this thread: drains the queues, reads back the keys, waits for the last repeats, and closes all
+    /// sessions. `measure` has already waited for the operations of the load.
     pub(crate) fn finish(mut self) -> Result<RunTally, Failure> {
         self.end_queues()?;
         self.verify_keys()?;
-        // A repeat without an answer proves nothing. The first outputs were checked in any case.
+        // A timeout is not a failure here, because an unanswered repeat shows no error. The outputs of the originals
+        // were checked in any case.
         self.turn_until(REPEATS_TIMEOUT, |worker| worker.repeats_pending() == 0)?;
         let keys: Vec<_> = self
             .states
@@ -282,7 +296,7 @@ impl<'a> Worker<'a> {
         for key in keys {
             self.driver.protocol.close_session(key);
         }
-        // A session whose closing is not confirmed ends by its timeout.
+        // A timeout is not a failure here either: a session whose closing is not confirmed expires by itself.
         self.turn_until(CLOSE_TIMEOUT, |worker| worker.states.open_count == 0)?;
         Ok(RunTally {
             counted: self.states.counted(),
@@ -306,7 +320,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// How many repeats are under way.
+    /// Returns the number of repeats that have no result yet.
     fn repeats_pending(&self) -> usize {
         self.repeater.as_ref().map_or(0, Repeater::pending)
     }
@@ -322,7 +336,7 @@ impl<'a> Worker<'a> {
             if is_true(self) {
                 return Ok(true);
             }
-            // The results of repeats come from another thread, and cause no event here.
+            // The results of repeats come from another thread and do not wake the event loop, so poll for them.
             let wait_ns = match self.repeats_pending() {
                 0 => TURN_NS_MAX,
                 _ => REPEATS_POLL_NS,
@@ -370,7 +384,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Tells the repeater about new sessions, and opens new sessions for those that were lost.
+    /// Passes newly opened sessions to the repeater, and opens new sessions to replace lost ones.
     fn on_sessions(&mut self) {
         while let Some(client) = self.states.opened.pop() {
             let key = self.states.clients[client].key;
@@ -386,7 +400,8 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Why operations are not answered: what keeps a session back, such as full disks, or a failed connection.
+    /// Returns the most likely reason why operations are not answered. A refusal that blocks a session, for example
+    /// because of full disks, takes precedence over the last connection failure.
     pub(crate) fn last_failure(&self) -> String {
         let protocol = &self.driver.protocol;
         let failure = protocol.last_failure();
@@ -397,7 +412,8 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// Starts the repeater, if the run is checked. It knows only the outputs of `bench`.
+/// Starts the repeater if the run is checked and the state machine is `bench`. The check of repeats can decode only the
+/// outputs of `bench`.
 fn repeater(assignment: &Assignment) -> Result<Option<Repeater>, Failure> {
     if !assignment.options.is_checked() || !assignment.options.target.is_bench() {
         return Ok(None);
@@ -419,7 +435,7 @@ fn random_id_and_seed() -> Result<(ClientId, u64), Failure> {
     Ok((ClientId::new(*client), u64::from_le_bytes(*seed)))
 }
 
-/// How long the generator stood still in a turn of this length.
+/// Returns how much of a turn that took `took_ns` counts as a stall of the generator.
 pub(crate) const fn stall_ns(took_ns: u64) -> u64 {
     if took_ns > STALL_NS_MIN {
         took_ns - TURN_NS_MAX

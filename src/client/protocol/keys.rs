@@ -1,7 +1,8 @@
 //! Defines the handles by which the protocol and its driver (the code that does the I/O) refer to connections, sessions
 //! and queries.
 
-/// Identifies a connection. The client keeps one *link* for each destination, and each dial of a link gets a new id.
+/// Identifies a connection. A *link* is the state that the client reuses when it reconnects to the same destination.
+/// Each dial of a link gets a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId {
     /// The number of the link, which stays the same when the destination is dialed again.

@@ -21,7 +21,7 @@ const RESENT_BYTES_MAX: usize = 64 << 10;
 impl Protocol {
     /// Gives up a command if the session's last refusal was `NoSpace`, and no leader can have accepted the command. The
     /// command is then never applied, so the returned refusal is its outcome. The skip is sent when the session next
-    /// sends. The session of an idempotency key is left instead.
+    /// sends. A session that represents an idempotency key sends no skip: the client detaches from it instead.
     pub(crate) fn give_up_for_space(
         &mut self,
         key: SessionKey,
@@ -43,8 +43,8 @@ impl Protocol {
     /// Skips the command that is blocked by a lasting lack of space, if the newly submitted `operation` differs from
     /// that command's. A different operation may free space.
     ///
-    /// The commands behind it are not skipped until the next refusal. Otherwise two producers would fill the log with
-    /// skips.
+    /// After a submission of the same operation, the decision is left to the next refusal. Otherwise two producers
+    /// would keep displacing each other's commands, and fill the log with skips.
     #[cold]
     pub(super) fn skip_blocker_of(&mut self, key: SessionKey, operation: OperationId) {
         let Some(session) = self

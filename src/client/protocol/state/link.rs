@@ -95,8 +95,9 @@ pub(crate) struct Link {
     pub(crate) has_node_left: bool,
     /// The reason why the last connection or dial failed. It is reset when a connection becomes ready.
     pub(crate) failure: Option<String>,
-    /// The number of the request that got the last map from this link, if that map may be outdated (`is_unconfirmed` or
-    /// `is_doubted` in `on_map_received`). Otherwise 0.
+    /// The number of the request that got the last map from this link, if that map may be outdated, and otherwise 0. A
+    /// map may be outdated if its node had no contact with a quorum of the cluster's metadata group. During the
+    /// client's first search for a map, it is enough that the node lacked a connection to another node.
     pub(crate) unconfirmed_map: u64,
     /// The frames to send, in plain text.
     pub(crate) out: Vec<u8>,

@@ -32,7 +32,7 @@ struct Route {
 /// The map of the cluster, and the leader hints from later responses.
 #[derive(Debug)]
 pub(crate) struct Router {
-    /// The forced recoveries of group 0 that the map has passed, if a node has reported them.
+    /// The forced recoveries of group 0 that preceded the current map, if a node has reported them.
     history: Option<History>,
     map: Option<ClusterMap>,
     routes: BTreeMap<GroupId, Route>,

@@ -190,8 +190,9 @@ impl Sequencer {
 
     /// Returns whether this command, which was refused for lack of space, blocks a later command that may free space.
     ///
-    /// If the refused command has no deadline ahead of it, later commands with the same operation do not count. So a
-    /// steady stream of such writes waits until the disk has space again, instead of being skipped.
+    /// If the refused command has no deadline, or its deadline has already passed, later commands with the same
+    /// operation do not count. So a steady stream of such writes waits until the disk has space again, instead of being
+    /// skipped.
     pub(crate) fn blocks_later(&self, sequence: SequenceNumber) -> bool {
         let operation =
             |it: &InFlightCommand| CommandView::decode(&it.payload).ok().map(|it| it.operation);

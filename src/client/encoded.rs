@@ -49,7 +49,8 @@ impl Decode<'_> for Event {
 pub struct MachineNames {
     /// The name under which the nodes have registered the state machine.
     pub registered: String,
-    /// The name that the state machine's type declares in [`Machine::NAME`].
+    /// The name that the state machine's type declares in [`Machine::NAME`], if any. Older nodes cannot report that
+    /// name, and this field then repeats `registered`.
     pub own: Option<String>,
 }
 

@@ -30,9 +30,9 @@ impl Session<AnyMachine> {
         self.reply_in(own, operation, level, bytes).await
     }
 
-    /// Runs an encoded command at most once per idempotency key. If the group already has an output for `key`, returns
-    /// that output instead. The command runs in a separate session that belongs to the key, so it is not ordered with
-    /// other commands. If the future is dropped, the command is not sent again.
+    /// Runs an encoded command under an idempotency key. If the group still remembers an output for `key`, returns that
+    /// output instead of running the command again. The command runs in a separate session that belongs to the key, so
+    /// it is not ordered with other commands. If the future is dropped, the command is not sent again.
     ///
     /// The returned `Fate` (outcome) describes only this call, not earlier calls with the same key. Some refusals have
     /// a special meaning here:
@@ -42,7 +42,7 @@ impl Session<AnyMachine> {
     /// | `AttemptTooLow` | the key is in use for a command with another fingerprint |
     /// | `TooManySessions` | the group has no capacity for another key |
     /// | `BadRequest` | the cluster runs an older version, or its upgrade is not finalized |
-    /// | `DENIED` | the caller lacks the required role, or another principal uses the key |
+    /// | `DENIED` | the caller lacks the required role, or another principal (client identity) uses the key |
     pub async fn call_encoded_once(
         &self,
         key: IdempotencyKey,

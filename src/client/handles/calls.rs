@@ -1,5 +1,8 @@
 //! The methods of `Session` that send commands and queries, and that subscribe to events.
 //!
+//! A `Session` usually stands for the *shared* session, which all handles of a client use in one group. That session is
+//! opened on demand, and is replaced when it has ended. An `OwnSession` has the same methods, but is never replaced.
+//!
 //! Both the blocking and the Tokio client compile this file. Each client supplies the methods that reach its driver in
 //! its own `sending.rs`.
 

@@ -1,8 +1,10 @@
 //! Defines `Taker`, the consumer of a work queue.
 //!
 //! A taker gets items under a *lease*, which hides them from other takers until they are acknowledged or the lease
-//! ends. On Tokio, the future of `take` may be dropped after the group has leased items to it. The taker therefore
-//! stores the request in flight, and the next call finishes it.
+//! ends. Taking an item counts as a *try*, and an item that has used up its tries is *dead*.
+//!
+//! On Tokio, the future of `take` may be dropped after the group has leased items to it. The taker therefore stores the
+//! request in flight, and the next call finishes it.
 
 use super::own_session::OwnSession;
 use super::queue::Queue;
@@ -93,9 +95,9 @@ public_calls!(
             }
         }
 
-        /// Waits for at most `wait` until an item may be ready, but takes no item. Returns `false` if the time ran out.
-        /// A worker that stops during this wait therefore does not use up a try of any item. On Tokio, the future may
-        /// be dropped at any point.
+        /// Waits for at most `wait` until an item may be ready, and returns `false` if the time ran out. This takes no
+        /// item, so a worker that stops during the wait does not use up one of an item's tries. On Tokio, the future
+        /// may be dropped at any point.
         ///
         /// # Errors
         /// Returns `Refused` if the queue rejects the request, and `Call` if the request fails.

@@ -1,5 +1,5 @@
-//! The starting points and the updates of a watch of the state machine `kv`. Each change of a `kv` store gets the next
-//! *revision* number.
+//! The starting points and the updates of a watch of the state machine `kv`. A `kv` store numbers its modifications
+//! with consecutive *revisions*. One revision can change several keys.
 
 use crate::watch::Interruption;
 

@@ -1,8 +1,8 @@
 //! The background task or thread that fetches the changes to the watched keys of a `map` from one group.
 //!
 //! It is called a *follower* because it follows the changes. It is unrelated to Raft's followers. The map reports
-//! changes as events, but events can be lost and sessions can expire. So the follower then opens a new session, and
-//! uses queries to catch up:
+//! changes as events, but events can be lost and sessions can expire. In either case, the follower opens a new session,
+//! and uses queries to catch up:
 //!
 //! ```text
 //!   open a session ──> register the watch ──> fetch missed changes ──> forward events ── interrupted, or reset ──┐
@@ -12,7 +12,7 @@
 //! Each change has a *version*, which is derived from its log index. The follower sends changes to the program in the
 //! order of their versions. It can therefore resume from the version of the last change that it sent, because all
 //! unsent changes have later versions. If a query finds a change that was made after the watch was registered, the
-//! follower skips it, because its event will deliver it.
+//! follower skips that change, because an event will deliver it.
 //!
 //! If the follower cannot determine what has changed, it *resets* the watch. That starts a new *round*, in which the
 //! followers of all groups send the current values of all watched keys.

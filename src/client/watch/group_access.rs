@@ -46,8 +46,8 @@ impl History {
     }
 }
 
-/// Returns the time that remains until a session is suspended, which means that its group may have expired it.
-/// `confirmed_ns` is when the session's last confirmed request was sent.
+/// Returns the time that remains until a session is suspended. From then on, its group may expire the session at any
+/// moment. `confirmed_ns` is when the session's last confirmed request was sent.
 pub(crate) fn until_suspension(confirmed_ns: u64, timeout: Duration) -> Duration {
     let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
     Duration::from_nanos(suspension_ns(confirmed_ns, timeout_ms).saturating_sub(now_ns()))

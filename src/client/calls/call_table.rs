@@ -88,7 +88,8 @@ impl CallTable {
         self.deadline_ns
     }
 
-    /// Returns whether all sessions have ended and no caller still waits for an entry of `queries`.
+    /// Returns whether all sessions have ended, and no caller still waits for a query or for another request in
+    /// `queries`.
     pub(super) fn is_settled(&self) -> bool {
         let is_awaited = |call: &QueryCall| !call.answer.is_closed();
         self.sessions.is_empty() && !self.queries.values().any(is_awaited)
@@ -222,8 +223,8 @@ impl CallTable {
         command: Command,
     ) {
         let Some(calls) = self.sessions.get_mut(&session) else {
-            // Report the reason only if the group was deleted. In all other cases, a new session could still run the
-            // command, which `NotOpen` tells the caller.
+            // Report why the session ended only if its group was deleted. Otherwise report `NotOpen`, which tells the
+            // caller that a new session could still run the command.
             let deleted = self.ended(session).filter(|why| *why == Refusal::NotFound);
             let error = deleted.map_or(SubmitError::NotOpen.into(), ClientError::Refused);
             command.answer.send(Fate::NotSent(error));

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// because the program may never read events.
 const UNCLAIMED_BYTES_MAX: usize = 2 * margay_machine::EVENT_BYTES_MAX;
 
-/// The event readers of an open session. Events are discarded while there is no reader, not even `first`.
+/// The event readers of an open session. While there is no reader, events are discarded. `first` counts as a reader.
 #[derive(Debug)]
 pub(super) struct EventSubscribers {
     session: SessionId,

@@ -6,7 +6,8 @@
 //! | outcome | cause | applied |
 //! | --- | --- | --- |
 //! | `Done` | the cluster answered | once |
-//! | `NotSent` | queue or disks full, no session, too large; timeout, or session or client ended first | never |
+//! | `NotSent` | a queue was full, the group lacked space, or the command was too large | never |
+//! | `NotSent` | the deadline passed, or the session or client ended, before the command was sent | never |
 //! | `Refused` | the cluster refused the command for good, or it was cancelled in time | never |
 //! | `OutputGone` | the command was applied long ago, or its output is too large or does not decode | once |
 //! | `UnderWay` | the command was sent, and its deadline has passed | at most once, possibly later |

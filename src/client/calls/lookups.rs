@@ -6,7 +6,8 @@
 //! for each group:
 //!
 //! * The *stamp* distinguishes different groups that were given the same id.
-//! * The *recovery number* counts the group's forced recoveries, which may discard log entries.
+//! * The *recovery number* changes with each forced recovery, in which an operator lets the group continue without its
+//!   quorum. A recovery may discard log entries.
 
 use crate::calls::answer::{AnswerReceiver, AnswerSender, answer_channel};
 use crate::calls::fate::{Fate, Reply};

@@ -1,8 +1,8 @@
 //! Tracks a call that waits for a new cluster map (the list of nodes, keyspaces and Raft groups).
 //!
 //! A node that has no contact with a quorum of group 0, the metadata group, marks its map as *unconfirmed*, because the
-//! map may be out of date. For the first half of its timeout, a call waits while the protocol searches for a confirmed
-//! map. After that, it also accepts an unconfirmed map.
+//! map may be out of date. The protocol then searches for a confirmed map for a limited time. A call waits for the end
+//! of that search during the first half of its timeout. After that, it accepts an unconfirmed map at once.
 
 use super::request::Result;
 use crate::calls::answer::AnswerSender;

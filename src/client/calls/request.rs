@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 /// The result of a call that is neither a command nor a query.
 pub(crate) type Result<T> = core::result::Result<T, ClientError>;
 
-/// The position up to which the client has seen each group's log: the number of forced recoveries of the group, and a
-/// log index.
+/// The position up to which the client has seen each group's log: the group's recovery number, which changes with each
+/// forced recovery, and a log index.
 type SeenPositions = BTreeMap<GroupId, (u32, Index)>;
 
 /// A command that has not been given a sequence number in a session yet.
@@ -132,7 +132,7 @@ pub(crate) enum Request {
         session: SessionKey,
         answer: AnswerSender<Option<Refusal>>,
     },
-    /// Asks how many forced recoveries the group of an open session has gone through.
+    /// Asks for the recovery number of an open session's group, which changes with each forced recovery.
     Recoveries {
         session: SessionKey,
         answer: AnswerSender<Option<u32>>,

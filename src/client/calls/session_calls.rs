@@ -266,8 +266,8 @@ impl SessionCalls {
     /// Called when the deadline of a command in flight has passed. Reports `UnderWay` to the caller, and keeps the
     /// command in flight.
     ///
-    /// A `refusal` means that the protocol has abandoned the command, because the group's disks are full. The call then
-    /// fails with `NotSent`, and only the sequence number stays in flight.
+    /// A `refusal` means that the protocol has abandoned the command, because the group lacks disk space or memory. The
+    /// call then fails with `NotSent`, and only the sequence number stays in flight.
     pub(super) fn on_pending(
         &mut self,
         sequence: SequenceNumber,

@@ -124,7 +124,7 @@ pub fn keyspace_list(
 /// the user named no version.
 ///
 /// Returns 1, which leaves the choice to the cluster, if the cluster already has a version of the machine in force, or
-/// if a node does not report its versions.
+/// if a node does not report its versions of the machine. It also returns 1 under the oldest cluster version.
 #[must_use]
 pub fn version_of_all(endpoints: &[String], machine: &str, timeout: Duration) -> u32 {
     let versions_timeout = timeout.min(VERSIONS_TIMEOUT_MIN).max(timeout / 4);

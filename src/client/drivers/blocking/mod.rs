@@ -389,9 +389,9 @@ impl Client {
         receiver.wait().ok_or_else(|| self.ended())
     }
 
-    /// Returns how many times an operator has recovered the session's group by force, or `None` if the session is not
-    /// open. A forced recovery may discard log entries, so indexes from before a recovery cannot be compared with
-    /// indexes from after it.
+    /// Returns the recovery number of the session's group, or `None` if the session is not open. The number is 0 at
+    /// first, and changes whenever an operator recovers the group by force. A forced recovery may discard log entries,
+    /// so indexes from before a recovery cannot be compared with indexes from after it.
     ///
     /// # Errors
     /// Fails like [`Self::why_lost`].

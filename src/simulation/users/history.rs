@@ -98,8 +98,9 @@ pub struct History {
     now_ns: u64,
     /// The total by which the nodes' clocks have jumped ahead, as pairs of a virtual time and the total from then on.
     jumps: Vec<(u64, u64)>,
-    /// The token that a client last published for each group: the group's number of forced recoveries, and an index
-    /// that the client has seen. A client that takes the token must not read an older state.
+    /// The token that a client last published for each group: the group's recovery number, which changes with each
+    /// forced recovery, and an index that the client has seen. A client that takes the token must not read an older
+    /// state.
     pub(crate) tokens: BTreeMap<GroupId, (u32, Index)>,
     /// Counters for the report of the run.
     pub readings: ReadCounters,

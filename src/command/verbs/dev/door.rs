@@ -1,5 +1,5 @@
-//! Runs the etcd door (a proxy that serves etcd's API) and the JSON gateway for `margay dev`. This file calls both
-//! *doors*.
+//! Runs the etcd door (a proxy that serves etcd's API) and the JSON gateway for `margay dev`. In this file, *door*
+//! means either of them.
 //!
 //! Each door runs on a thread of the `dev` process, because it has no state that needs to outlive `dev`.
 

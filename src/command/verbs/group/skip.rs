@@ -44,8 +44,8 @@ struct Report {
     group: u32,
     /// The index of the entry whose callback was skipped. Null if nothing was skipped.
     skipped: Option<u64>,
-    /// The index of the entry at which a panic stops the machine at the end of this command. Null if the machine is
-    /// running.
+    /// The index of the entry at which the machine is stopped by a panic when this subcommand ends. Null if the machine
+    /// is running.
     stopped_at: Option<u64>,
 }
 

@@ -22,8 +22,8 @@ use std::ffi::OsString;
 
 /// The approximate memory use of a replica that has no data.
 const EMPTY_GROUP_BYTES: u64 = 12 << 10;
-/// The number of groups from which `require_capacity` checks the nodes. Fewer empty groups fit between any two of the
-/// watermarks at which a node reacts to its memory use.
+/// `require_capacity` skips its check for fewer groups than this. A node reacts to its memory use at several
+/// watermarks, and so few empty groups take less memory than the gap between any two of those watermarks.
 const GROUPS_UNCHECKED_MAX: u32 = 32;
 
 /// Create a keyspace; safe to repeat

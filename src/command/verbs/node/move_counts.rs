@@ -1,9 +1,9 @@
 //! Runs the last step of `margay node move`, which makes the cluster reject the old data directory of a moved node.
 //!
 //! A node may have been moved by copying its directory. The original has the same identity, and must never act as that
-//! node again. The two are distinguished by a *move count*, which the node's row in the cluster's node table raises
-//! with each move. Only the process at the new address adopts the new count, and nodes that know the count reject a
-//! directory with a lower one.
+//! node again. The two are distinguished by a *move count*. The count is stored in the node's row of the cluster's node
+//! table, and increases with each move. Only the process at the new address adopts the new count, and nodes that know
+//! the count reject a directory with a lower one.
 //!
 //! The moved node must adopt the count before the other nodes learn it. Otherwise they would reject the moved node too.
 

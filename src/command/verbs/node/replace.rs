@@ -1,5 +1,5 @@
-//! `margay node replace`: gives the number and the replicas of a node whose data is lost to a blank node (a running
-//! node that belongs to no cluster).
+//! `margay node replace`: replaces a node whose data is lost with a blank node (a running node that belongs to no
+//! cluster). The blank node gets the lost node's number, and new replicas of its groups.
 //!
 //! ```text
 //!   check    the lost node is not running, the new node is blank, and group 0 (the metadata group) can work

@@ -49,8 +49,8 @@ struct Report {
     draining: Vec<u16>,
     /// The groups that would lose their quorum.
     groups: Vec<StoppingGroup>,
-    /// The groups whose state machine is running on one of the given nodes, but could not be rebuilt after a restart.
-    /// Such a group has lost *kept entries*, which are log entries that are part of the machine's state.
+    /// The groups whose state machine is running on one of the given nodes, and would be impossible to rebuild after a
+    /// restart. Such a group has lost *kept entries*, which are log entries that are part of the machine's state.
     unrebuildable: Vec<u32>,
     /// The given nodes that are rewriting damaged or deleted log segments.
     rewriting: Vec<u16>,

@@ -89,7 +89,8 @@ pub(super) const RING_DIVISOR: usize = 16;
 pub(super) const EVENT_COPIES: usize = 2;
 
 /// How long a client may take to send a request, or to accept the next piece of a large unary response. After that, the
-/// call is ended. A watch or keep-alive stream may pause for any time between its messages.
+/// call is ended. On a watch or keep-alive stream, this timeout limits neither the pauses between requests nor the time
+/// for reading a response.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A shorter stall timeout that applies while another client lacks memory that the stalled client holds. It covers each

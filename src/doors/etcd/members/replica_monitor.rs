@@ -14,7 +14,7 @@ const LAG_NS_MAX: u64 = 3_000_000_000;
 const STATUS_TIMEOUT: Duration = Duration::from_nanos(LAG_NS_MAX);
 
 /// The message codes that make a replica unhealthy. In order: it forgot what it acknowledged, its log has diverged, it
-/// is damaged, it is being rebuilt, and it has left its group.
+/// is damaged, it is behind (for example while it is being rebuilt), and it has left its group.
 const UNHEALTHY_CODES: [u16; 5] = [204, 205, 210, 217, 235];
 const NODE_STOPPING: u16 = 218;
 

@@ -1,8 +1,8 @@
 //! Streams the store (the `kv` keyspace) to a client as an etcd snapshot, while writes continue.
 //!
-//! The file's layout depends on the size of every entry, but the proxy has no disk and should not hold all values in
-//! memory. So it pins the store's history against compaction, and reads it twice. The first pass collects the key and
-//! the size of each version. The second pass fetches the values in the order of the file.
+//! The file's layout depends on the size of every entry. To avoid keeping all values in memory or on disk, the proxy
+//! pins the store's history against compaction, and reads it twice. The first pass collects the key and the size of
+//! each version. The second pass fetches the values in the order of the file.
 
 use super::schema::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
@@ -44,7 +44,7 @@ const BYTES_AT_ONCE: usize = 4 << 20;
 /// The number of file bytes in one response message. Such a message is small enough to need no memory reservation.
 const BLOB_BYTES: usize = SMALL_BYTES_MAX - 1_024;
 
-/// How often the users and roles are read before the snapshot fails because they keep changing.
+/// The number of times that the users and roles are read before the snapshot fails because they keep changing.
 const ACCOUNT_ATTEMPTS: usize = 5;
 
 /// A version of a key.

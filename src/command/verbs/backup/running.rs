@@ -25,9 +25,9 @@ use margay_wire::admin::{Keyspace, KeyspaceList, KeyspaceListRequest, SlotMap, S
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-/// The minimum pause between two attempts to save all groups at the same instant. It lets the commands through that the
-/// holds have delayed. A random jitter of up to the same length is added, so that two concurrent backups do not keep
-/// breaking each other's holds.
+/// The minimum pause between two attempts to save all groups at the same instant. During the pause, the commands that
+/// the holds have delayed can run. A random jitter of up to the same length is added, so that two concurrent backups do
+/// not keep breaking each other's holds.
 const ATTEMPT_PAUSE_MS: u64 = 200;
 
 /// Whether a backup may fall back to saving its groups one by one.
@@ -87,8 +87,8 @@ pub(super) fn save(
         slots,
         manifest,
     };
-    // A single group is consistent by itself. A backup of all keyspaces also includes group 0 in the cut, so there one
-    // group already needs holds.
+    // A single group is consistent by itself, and needs no holds. But a backup of all keyspaces also checkpoints group
+    // 0, so it needs holds even if the keyspaces have only one group.
     let needs_holds = backup.group_count() > usize::from(!backup.is_of_all);
     let obstacle = match needs_holds {
         true => backup.save_at_once()?,

@@ -6,8 +6,8 @@
 //! consequences. Without `--yes`, it stops there. Otherwise it obtains the reachable nodes' promise for a new *ballot*,
 //! a unique number that excludes concurrent runs, and checks that the choices still hold.
 //!
-//! Group 0, which holds the cluster's metadata, is recovered first. It then records the nodes that are *given up*,
-//! which may never return with their data. The other groups follow.
+//! Group 0, which holds the cluster's metadata, is recovered first. It then records which nodes are *given up*, that
+//! is, barred from returning with their data. The other groups follow.
 
 use super::lost_nodes::{announce_losses, require_no_other_loss, require_silent};
 use super::nodes;

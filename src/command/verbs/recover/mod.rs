@@ -10,7 +10,7 @@
 //! `apply` first makes all reachable nodes promise a *ballot*, a unique number that excludes concurrent recoveries. For
 //! each group, the other replicas then stand aside, and the chosen replica becomes the leader on its own. Afterwards,
 //! the other nodes get new replicas of the group. Group 0, which holds the cluster's metadata, is handled first,
-//! because it must record that the lost nodes may never return with their data.
+//! because it must record that the lost nodes are barred from returning with their data.
 
 mod apply;
 #[cfg(test)]

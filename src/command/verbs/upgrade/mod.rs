@@ -363,8 +363,8 @@ impl Finalize {
             let latest = VersionSnapshot::of(&endpoints, &self.without, deadline)
                 .map_err(unknown_outcome)?;
             let report = latest.report();
-            // A snapshot counts the groups that are behind before it asks for the types. If the types came into force
-            // between those two requests, the count is stale, so wait for one more snapshot.
+            // `VersionSnapshot::of` counts the groups that are behind before it asks for the types. If the types came
+            // into force between those two requests, the count is stale, so poll the nodes once more.
             if report.is_current && !had_new_types {
                 console.result(&report, text);
                 return Ok(Exit::Done);

@@ -1,6 +1,8 @@
-//! Reads the command line, and fills in what it leaves open from the file of `--workload`.
+//! Parses the command line. Options that the user did not type are taken from the TOML file of `--workload`, if one is
+//! given.
 //!
-//! Each key of the file becomes the option of the same name, so both have the same values, limits and errors.
+//! Each key of the file is converted to the command-line option of the same name, and parsed by clap. A key therefore
+//! has the same values, limits and error messages as its option.
 
 use crate::failure::{Exit, Failure};
 use crate::options::{Arguments, Sweep, Verb};
@@ -10,7 +12,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
-/// The options that describe a load. A file cannot say where the load goes, or which program runs.
+/// The options that a workload file may set. They only describe the load, so a file cannot choose the target cluster or
+/// the server program.
 const WORKLOAD_KEYS: [&str; 22] = [
     "machine",
     "batch",
@@ -36,7 +39,7 @@ const WORKLOAD_KEYS: [&str; 22] = [
     "fail-if",
 ];
 
-/// The workloads that need no file.
+/// The built-in workloads, which `--workload` accepts by name: each name with its TOML text.
 const BUILT_IN: [(&str, &str); 7] = [
     ("one-client", include_str!("workloads/one-client.toml")),
     ("read-mostly", include_str!("workloads/read-mostly.toml")),
@@ -47,10 +50,11 @@ const BUILT_IN: [(&str, &str); 7] = [
     ("failover", include_str!("workloads/failover.toml")),
 ];
 
-/// With its indentation, a line of `--help` has 100 columns.
+/// The width at which the help of an option is wrapped. With its indentation, a line of `--help` has 100 columns.
 const HELP_COLUMNS: usize = 90;
 
-/// What the user asks for. Help, and words that do not parse, end the process.
+/// Returns the subcommand with its validated options. Exits the process if the user asks for help, or if clap cannot
+/// parse the arguments.
 pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Verb, Failure> {
     let command = Arguments::command().mut_subcommands(|verb| verb.mut_args(wrap_help));
     let matches = command.get_matches_from(&arguments);
@@ -99,7 +103,7 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Verb, Failure> {
     }
 }
 
-/// clap is built without its own wrapping.
+/// Wraps the help text of an option at `HELP_COLUMNS`, because clap is built without its own line wrapping.
 fn wrap_help(option: Arg) -> Arg {
     let help = option
         .get_help()
@@ -121,7 +125,7 @@ fn read_workload(path: &Path) -> Result<String, String> {
     }
     let names = BUILT_IN.map(|(name, _)| name).join(", ");
     let bytes = std::fs::read(path).map_err(|error| format!("{error}\nbuilt in are {names}"))?;
-    // Editors of Windows save UTF-16, and then begin with a byte order mark.
+    // Some Windows editors save text as UTF-16, which then begins with a byte order mark.
     let wide = |units: &[u8], unit: fn([u8; 2]) -> u16| {
         String::from_utf16(&Vec::from_iter(
             units.as_chunks().0.iter().copied().map(unit),
@@ -136,7 +140,8 @@ fn read_workload(path: &Path) -> Result<String, String> {
     text.ok_or_else(|| "it is not UTF-8 text: save it as UTF-8".to_owned())
 }
 
-/// The keys of a file, each with its word for the command line.
+/// Parses a workload file, and returns each key with the equivalent command-line argument. A key with a list of values
+/// is returned once per value.
 fn options(text: &str) -> Result<Vec<(String, String)>, String> {
     let table = text.parse::<Table>().map_err(|error| error.to_string())?;
     let mut options = Vec::new();
@@ -165,7 +170,8 @@ fn argument(key: &str, value: &Value) -> Result<String, String> {
             return Err(format!("`{key}` takes a string or a number, not {value}"));
         }
     };
-    // Tried alone, so that the error names the file and not a command line that nobody typed.
+    // Parse the argument on its own first. An error is then reported for the file, and not for a combined command line
+    // that the user never typed.
     if let Err(error) = Arguments::try_parse_from(["loadgen", "run", &argument]) {
         let text = error.to_string();
         let cause = text.split("\n\n").next().unwrap_or_default();

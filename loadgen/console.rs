@@ -1,13 +1,14 @@
-//! Prints results and stages. Results go to standard output. Stages go there too if the output is for people, and to
-//! standard error if it is an object for programs.
+//! Prints results and *stages*, which are the lines that report each completed step of a run.
 //!
-//! On a terminal, an additional line shows the progress and is overwritten. A pipe does not receive that line.
+//! Results go to standard output. With table output, stages go there too. With JSON output they go to standard error,
+//! so that standard output contains only the JSON object. On a terminal, an additional progress line is overwritten in
+//! place. That line is not written to a pipe or a file.
 
 use crate::failure::Failure;
 use crate::options::Output;
 use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
 
-/// Returns to the start of the line and clears it.
+/// The terminal sequence that moves the cursor to the start of the line and clears the line.
 const CLEAR: &str = "\r\x1b[K";
 
 /// The output format of a run, and whether it prints to a terminal.
@@ -31,7 +32,8 @@ impl Console {
         }
     }
 
-    /// Shows only the progress: for one run of many, whose stages would all be alike.
+    /// Returns a console that prints progress and results, but no stages. Used for a series of runs, whose stages would
+    /// all look alike.
     pub(crate) const fn without_stages(self) -> Self {
         Self {
             has_stages: false,
@@ -43,21 +45,22 @@ impl Console {
         self.output
     }
 
-    /// Prints a finished stage. Errors are ignored, because a reader that closed the pipe needs no more lines.
+    /// Prints the line of a completed stage, unless stages are turned off. Write errors are ignored, because a reader
+    /// that closed the pipe needs no more lines.
     pub(crate) fn print_stage(self, line: &str) {
         if self.has_stages {
             self.print(&format!("{line}\n"));
         }
     }
 
-    /// Replaces the line of progress, on a terminal only.
+    /// Replaces the progress line. Does nothing unless the output is a terminal.
     pub(crate) fn progress(self, line: &str) {
         if self.is_terminal {
             self.print(&format!("{CLEAR}{line}"));
         }
     }
 
-    /// Removes the line of progress.
+    /// Clears the progress line.
     pub(crate) fn end_progress(self) {
         self.progress("");
     }
@@ -71,8 +74,8 @@ impl Console {
         };
     }
 
-    /// Prints the result. A closed pipe is no error, because its reader needs no more. Any other error is one, such as
-    /// a full disk.
+    /// Prints a result to standard output. A closed pipe is ignored, because its reader needs no more output. Any other
+    /// write error, such as a full disk, is returned.
     pub(crate) fn print_result(self, text: &str) -> Result<(), Failure> {
         match writeln!(stdout(), "{text}").and_then(|()| stdout().flush()) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => {
@@ -83,7 +86,7 @@ impl Console {
     }
 }
 
-/// Prints the reason why a run failed.
+/// Prints a failure to standard error.
 pub(crate) fn print_failure(failure: &Failure) {
     let _ = writeln!(stderr(), "{failure}");
 }

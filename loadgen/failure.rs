@@ -1,4 +1,5 @@
-//! Error messages with the facts and what to do, and exit codes for scripts.
+//! The error type of `loadgen`. A failure has an exit code for scripts, a title, and a list of *facts*: labelled lines
+//! that give details or suggest a remedy. It is printed like this:
 //!
 //! ```text
 //! loadgen: the check failed: a hash differs
@@ -13,23 +14,24 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 
-/// The exit codes of failures. The numbers never change.
+/// The exit codes of failures. Scripts rely on the numbers, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {
     /// The command line, or a file that it names, is not valid.
     Usage = 2,
-    /// This machine or installation lacks something that the run needs.
+    /// This host or installation lacks something that the run needs.
     Configuration = 3,
     /// The cluster was not reached in time, or the run was stopped.
     NotReached = 4,
     /// The cluster refused a request.
     Refused = 5,
-    /// A request may have been carried out or not.
+    /// It is unknown whether the cluster executed a request.
     OutcomeUnknown = 6,
-    /// The check failed, or a result is beyond a limit that the user set.
+    /// The correctness check failed, or a result violates a limit that the user set.
     ConditionFalse = 10,
-    /// The generator was too slow. The report exists, but the generator distorts its latencies.
+    /// The measurement is invalid or inconclusive, for example because the generator was too slow and distorted the
+    /// latencies.
     Invalid = 11,
 }
 
@@ -39,7 +41,7 @@ impl Exit {
     }
 }
 
-/// Why a run failed, with the facts. It is printed once.
+/// The reason why a run failed: an exit code, a title and labelled facts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     exit: Exit,
@@ -48,7 +50,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// A failure without facts. [`Self::with`] adds them.
+    /// Creates a failure without facts. [`Self::with`] adds them.
     pub(crate) fn new(exit: Exit, title: impl Into<String>) -> Self {
         Self {
             exit,
@@ -57,24 +59,24 @@ impl Failure {
         }
     }
 
-    /// An operation on this machine failed.
+    /// Creates the failure "cannot `what`" for a local I/O error.
     pub(crate) fn of_io(what: &str, error: &io::Error) -> Self {
         Self::new(Exit::Configuration, format!("cannot {what}")).with("reason", error)
     }
 
-    /// An operation on a file or a directory failed.
+    /// Creates the failure "cannot `what`" for an I/O error on a file or a directory.
     pub(crate) fn of_path(what: &str, path: &Path, error: &io::Error) -> Self {
         Self::new(Exit::Configuration, format!("cannot {what}"))
             .with("path", path.display())
             .with("reason", error)
     }
 
-    /// A request to the cluster failed.
+    /// Creates the failure "cannot `what`" for a failed client request to the cluster.
     pub(crate) fn of_client(what: &str, error: &ClientError) -> Self {
         Self::new(exit(error.conclusion()), format!("cannot {what}")).with("reason", error)
     }
 
-    /// A request of the operators' client failed.
+    /// Creates the failure "cannot `what`" for a failed administrative request to the cluster.
     pub(crate) fn of_operator(what: &str, error: &OperatorError) -> Self {
         Self::new(exit(error.conclusion()), format!("cannot {what}")).with("reason", error)
     }
@@ -86,13 +88,14 @@ impl Failure {
         self
     }
 
-    /// Adds what to do.
+    /// Adds a fact that tells the user how to solve the problem.
     #[must_use]
     pub(crate) fn remedy(self, remedy: impl fmt::Display) -> Self {
         self.with("do", remedy)
     }
 
-    /// The first of two results that has failed. If both have, it names the second one, too.
+    /// Returns the first failure of two results. If both failed, the title and facts of the second are appended to the
+    /// facts of the first.
     pub(crate) fn first_of(first: Result<(), Self>, second: Result<(), Self>) -> Result<(), Self> {
         match (first, second) {
             (Err(first), Err(second)) => {
@@ -104,7 +107,7 @@ impl Failure {
         }
     }
 
-    /// The failure in one line.
+    /// Returns the one-line summary of the failure.
     pub(crate) fn title(&self) -> &str {
         &self.title
     }
@@ -114,7 +117,8 @@ impl Failure {
     }
 }
 
-/// The exit code for what is known about a request.
+/// Returns the exit code for a failed request, depending on whether it was not applied, was refused, or has an unknown
+/// outcome.
 const fn exit(conclusion: Conclusion) -> Exit {
     match conclusion {
         Conclusion::NotApplied => Exit::NotReached,

@@ -1,26 +1,33 @@
-//! The load generator: puts a cluster under load, checks every answer and measures latencies.
+//! The load generator: puts a cluster under load, checks every response and measures latencies.
+//!
+//! The load is either a *closed loop*, in which a client sends its next operation when an earlier one is answered, or
+//! an *open loop*, in which operations are sent on a schedule regardless of the responses. The modules are:
 //!
 //! ```text
-//!   run ──> servers     the cluster: spawned as processes, or joined; ready when every group has a leader
+//!   run ──> servers     spawns a cluster or connects to one, and waits until every group has a leader
 //!            │
-//!           load        threads with one epoll each: sessions in a closed or an open loop
-//!            │  ├─ plan        which operations are sent, and when, from a seed
-//!            │  ├─ checks      compares each answer with the expected one; at the end, the replicas with each other
+//!           load        threads with one epoll each, which drive client sessions in a closed or an open loop
+//!            │  ├─ plan        which operations are sent, and when, derived from the options and a seed
+//!            │  ├─ checks      compares each response with the expected one, and finally the replicas
 //!            │  └─ latency     how long operations took, and how late the generator itself was
 //!            │
-//!           reports     text for each stage, and `run.json`
+//!           reports     the printed text, and `run.json`
 //!
-//!   studies ──> several runs: sweeps over rates, pairs of servers, comparisons, and pages with pictures
+//!   studies ──> several runs: sweeps over rates, A/B pairs, comparisons, and Markdown pages with charts
 //!
-//!   tune ──> pairs of runs that find the settings for a disk and a load
+//!   tune ──> A/B pairs of runs that find good server settings for a disk and a load
 //!
-//!   etcd ──> a load on etcd's API, of a door or of etcd itself
+//!   etcd ──> a load on etcd's API, served by `margay etcd` or by etcd itself
 //!
 //!   host::floor ──> the latency of the disk and the network without Margay
 //! ```
 //!
-//! The generator computes the expected answer of each command from the commands that it has sent. So the next answer
-//! reveals a command that was lost, applied twice or swapped.
+//! The generator keeps these invariants:
+//!
+//! * It computes the expected response to each command from the commands that it has sent. A command that was lost,
+//!   applied twice or reordered is therefore revealed by the next response.
+//! * In an open loop, latency counts from the scheduled time of an operation, so a stalled cluster cannot hide its
+//!   delay by holding up the sends.
 
 mod command_line;
 mod etcd;
@@ -46,7 +53,7 @@ use host::floor;
 use options::Verb;
 use std::process::ExitCode;
 
-/// Fast for many short-lived buffers that one thread allocates and frees.
+/// The global allocator. mimalloc is fast for many short-lived buffers that one thread allocates and frees.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

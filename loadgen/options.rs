@@ -1,4 +1,7 @@
-//! The command line: verbs, options, and checks for options that contradict each other.
+//! Defines the subcommands (`Verb`) and their options, and rejects options that contradict each other.
+//!
+//! A *pair* is an A/B comparison: two server programs or two sets of settings, its *sides*, are measured in alternating
+//! runs. The *check* verifies that each command was applied exactly once and that the replicas agree.
 
 use crate::plan::condition::{Condition, Figure};
 use crate::plan::etcd::{self, Etcd};
@@ -18,16 +21,17 @@ use margay_client::input::{Endpoint, time};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Nodes of the cluster that is started if no endpoint is given.
+/// The default number of nodes to start if no endpoint is given.
 const SPAWN_DEFAULT: u16 = 3;
 
-/// Connections per shard, unless they are given.
+/// The cap on the default number of connections per shard. With more threads than this, the number of threads is the
+/// cap.
 const CONNECTIONS_DEFAULT_MAX: u16 = 8;
 
-/// The options of `run` that the verbs which build on it refuse.
+/// The options of `run` that `sweep` and `tune` inherit, but reject and hide from their help.
 const RUN_ONLY_OPTIONS: [&str; 6] = ["pair", "b_profile", "b_set", "rounds", "fault", "fail_if"];
 
-/// The exit codes of `failure::Exit`.
+/// The help text that lists the exit codes of `failure::Exit`.
 const EXIT_CODES: &str = "\
 Exit codes:
    0  done, and the run is valid
@@ -319,14 +323,15 @@ pub(crate) struct Floor {
 }
 
 impl Run {
-    /// The name that the cluster of the endpoints must have. An empty variable counts as missing.
+    /// Returns the name that the cluster at `--endpoints` must have, from `--cluster` or else `MARGAY_CLUSTER`. Returns
+    /// `None` if the name is missing or empty, or if there are no endpoints.
     pub(crate) fn cluster_name(&self) -> Option<String> {
         let variable = || std::env::var("MARGAY_CLUSTER").ok();
         let name = self.cluster.clone().or_else(variable)?.trim().to_owned();
         (!name.is_empty() && !self.endpoints.is_empty()).then_some(name)
     }
 
-    /// The two sides, if this is a pair.
+    /// Returns the options for sides A and B, or `None` if these options do not describe a pair.
     pub(crate) fn sides(&self) -> Option<[Self; 2]> {
         let (mut a, mut b) = (self.clone(), self.clone());
         if let Some(servers) = self.pair.clone() {
@@ -338,57 +343,58 @@ impl Run {
             .then_some([a, b])
     }
 
-    /// The number of nodes to start; `None` if endpoints are given.
+    /// Returns the number of nodes to start, or `None` if endpoints are given.
     pub(crate) fn nodes_to_spawn(&self) -> Option<u16> {
         self.endpoints
             .is_empty()
             .then(|| self.spawn.unwrap_or(SPAWN_DEFAULT))
     }
 
-    /// Groups of the keyspace, if it is created.
+    /// Returns the number of groups with which the keyspace is created if it does not exist.
     pub(crate) fn groups(&self) -> u32 {
         self.groups.unwrap_or(self.target.groups_default())
     }
 
-    /// Did the user ask for another number of groups than the keyspace has?
+    /// Returns whether `--groups` was given with a value other than `count`.
     pub(crate) fn is_other_group_count(&self, count: usize) -> bool {
         let wanted = self.groups.map(usize::try_from);
         wanted.is_some_and(|wanted| wanted != Ok(count))
     }
 
-    /// Must the run fail if the check fails?
+    /// Returns whether the check is on. That is the case with `--check`, and for a cluster that is started for the run.
     pub(crate) fn is_checked(&self) -> bool {
         self.check || self.endpoints.is_empty()
     }
 
-    /// Connections to each shard.
+    /// Returns the number of connections to each shard.
     pub(crate) fn connections(&self) -> u16 {
         let clients = u16::try_from(self.clients).unwrap_or(u16::MAX);
         self.connections
             .unwrap_or(clients.min(CONNECTIONS_DEFAULT_MAX.max(self.threads)))
     }
 
-    /// The consistency of reads.
+    /// Returns the consistency level of reads.
     pub(crate) fn level(&self) -> Level {
         self.level.unwrap_or(Level::Linearizable)
     }
 
-    /// The members that reads are sent to.
+    /// Returns which members of a group receive the reads.
     pub(crate) fn readers(&self) -> Readers {
         self.read_from.unwrap_or(Readers::Leader)
     }
 
-    /// The distribution of operations in an open loop.
+    /// Returns how the operations of `--rate` are distributed over time.
     pub(crate) fn arrival(&self) -> Arrival {
         self.arrival.unwrap_or(Arrival::Constant)
     }
 
-    /// Operations under way over all clients.
+    /// Returns the maximum number of operations in flight, summed over all clients.
     pub(crate) fn outstanding(&self) -> usize {
         usize::from(self.in_flight) * usize::try_from(self.clients).unwrap_or(usize::MAX >> 16)
     }
 
-    /// The part of the load that one thread drives. The parts add up to the whole.
+    /// Returns the options for one generator thread, with its share of the clients, the connections and the rate. The
+    /// shares of all threads add up to the totals.
     pub(crate) fn part(&self, thread: u16) -> Self {
         let (thread, threads) = (u64::from(thread), u64::from(self.threads));
         let part = |total: u64| total / threads + u64::from(thread < total % threads);
@@ -401,7 +407,7 @@ impl Run {
         }
     }
 
-    /// Fails if it has one of [`RUN_ONLY_OPTIONS`].
+    /// Fails if one of [`RUN_ONLY_OPTIONS`] is set.
     pub(crate) fn require_no_run_only_options(&self) -> Result<(), &'static str> {
         let is_plain = self.sides().is_none() && self.fault.is_empty() && self.fail_if.is_empty();
         let text = "pairs, --fault and --fail-if belong to `run`; this verb is judged by --slo";
@@ -455,7 +461,7 @@ impl Run {
 }
 
 impl Compare {
-    /// A comparison without limits.
+    /// Creates the options for a comparison of the default metrics, without `--fail-below`.
     pub(crate) fn of([base, new]: [PathBuf; 2], output: Output) -> Self {
         Self {
             base,

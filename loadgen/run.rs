@@ -1,10 +1,15 @@
-//! The verb `loadgen run`: from a cluster to a report.
+//! The subcommand `loadgen run`: prepares a cluster, puts it under load, checks the outcome and writes a report.
 //!
 //! ```text
 //!   floor ──> cluster ready ──> totals before ──> load ──> totals after ──> replicas agree ──> report
 //! ```
 //!
-//! After any failure, everything that was started for the run is removed: the cluster ends when it is dropped.
+//! The *floor* is the latency of the disk and the network without Margay. A group's *total* is the number of commands
+//! that its `bench` state machine has counted. The total must grow by exactly the number of commands that the
+//! generator's sessions counted.
+//!
+//! Nodes that were started for the run are killed and their data is removed when the `Cluster` is dropped, which also
+//! happens after a failure.
 
 use crate::checks::agreement::{Agreement, await_catch_up, check_all_groups, hex};
 use crate::console::Console;
@@ -37,20 +42,22 @@ use margay_wire::client::QueryLevel;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long one request may take, apart from those of the load. A disk may still be busy with that.
+/// The timeout for a request that is not part of the load. It is long because a disk may still be busy with the load's
+/// writes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A cluster that is ready for load, and what is known about it.
+/// A cluster that is ready for load, with the information about it that goes into the report.
 #[derive(Debug)]
 pub(crate) struct Testbed {
     cluster: Cluster,
     facts: NodeFacts,
     floor: Option<FloorSummary>,
-    /// The round of `--pair` that it was started for.
+    /// The id of the current round, if the run is part of an A/B comparison such as `--pair`.
     pub(crate) round: Option<String>,
 }
 
-/// Runs and prints each stage. As soon as there are measurements, a report is written, even if a later stage fails.
+/// Performs one run and prints its progress and results. Once there are measurements, a report is written even if a
+/// later step fails.
 pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let console = Console::new(options.output);
     let stop = StopFlag::on_signals()?;
@@ -73,14 +80,17 @@ pub(crate) fn run(options: &Run) -> Result<(), Failure> {
 }
 
 impl Testbed {
-    /// Gives started nodes the settings of these options. They keep their data.
+    /// Restarts the nodes that were started for the run, with the settings of `options`. The nodes keep their data.
     pub(crate) fn restart(&mut self, options: &Run, stop: &StopFlag) -> Result<(), Failure> {
         self.cluster.restart(options, stop)?;
         self.facts = self.cluster.node_facts();
         Ok(())
     }
 
-    /// Measures once and keeps the report. What fails after the warm-up is returned beside the report.
+    /// Runs the load once, and saves the report in `out`.
+    ///
+    /// The outer result fails if nothing was measured. A failure after the warm-up is returned in the inner result,
+    /// next to the report.
     pub(crate) fn measure(
         &mut self,
         options: &Run,
@@ -111,7 +121,7 @@ pub(crate) fn require_within_limits(options: &Run, report: &Report) -> Result<()
     Err(failure.with("found", missed.join("\n")))
 }
 
-/// If the run is checked, applies the rules that need the end of the run.
+/// Runs the final checks after the load has ended. Returns `None` if checking is turned off.
 fn verify(
     cluster: &Cluster,
     options: &Run,
@@ -122,7 +132,8 @@ fn verify(
     if !options.is_checked() {
         return Ok(None);
     }
-    // A started node is sure to come back, be it from a fault or from a stall of its disk.
+    // A node that was started for the run will recover from an injected fault or a disk stall, so wait until it has
+    // caught up.
     if cluster.directory().is_some() {
         await_catch_up(cluster, &tally.seen, stop)?;
     }
@@ -130,7 +141,7 @@ fn verify(
     check_final_state(cluster, &mut tally, (before, &after), stop).map(Some)
 }
 
-/// Prepares the cluster, and prints the stages until it is ready.
+/// Starts the cluster or connects to it, and waits until it is ready for load. Prints each completed step.
 pub(crate) fn prepare(
     options: &Run,
     console: Console,
@@ -168,8 +179,8 @@ pub(crate) fn prepare(
     let host = Host::of(Some(processes.directory()));
     let version = processes.version().unwrap_or_default();
     print_header(console, &version, &host);
-    // Measured before the nodes start, so that they do not use the disk at the same time.
-    // `tune` has no time for it in each of its runs.
+    // Measure the floor before the nodes start, so that they do not use the disk at the same time. `tune`, which sets
+    // `parent`, skips this because it has no time for it in each of its runs.
     let has_floor = options.nodes.parent.is_none();
     let floor = has_floor
         .then(|| measure_summary(processes.directory()))
@@ -190,7 +201,8 @@ pub(crate) fn prepare(
     })
 }
 
-/// Prints what runs where. Nobody should wait for the end of a run to learn that it measures nothing.
+/// Prints the server's version and the host. Also warns about unoptimised builds, so that the user does not have to
+/// wait for the end of the run to learn that it is useless as a measurement.
 fn print_header(console: Console, version: &str, host: &Host) {
     console.print_stage(&report_text::head(&ServerVersion::parse(version), host));
     if let Some(warning) = build::warning(&build::unoptimised(version)) {
@@ -204,7 +216,8 @@ fn elapsed_since(started_ns: u64) -> Duration {
     Duration::from_nanos(now_ns().saturating_sub(started_ns))
 }
 
-/// The total of every group; empty if the run is not checked, or its machine has none.
+/// Queries the total of every group. Returns an empty map if checking is turned off, or if the state machine is not
+/// `bench`.
 fn totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u64>, Failure> {
     let mut totals = BTreeMap::new();
     if !options.is_checked() || !options.target.is_bench() {
@@ -233,7 +246,8 @@ fn totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u64>, Fa
     Ok(totals)
 }
 
-/// Applies the rules that can be checked only after everything was answered.
+/// Runs the checks that need all responses: each group's total must have grown by the right amount, and the replicas
+/// must agree.
 fn check_final_state(
     cluster: &Cluster,
     tally: &mut RunTally,
@@ -247,7 +261,7 @@ fn check_final_state(
     }
     tally.check.verdict()?;
     let agreement: Agreement = check_all_groups(cluster, &tally.seen, stop).map_err(|failure| {
-        // If a node has ended, that explains best why its replica does not answer.
+        // If a node's process has exited, that is the most likely reason why its replica does not answer.
         let ended = cluster.processes().map(Processes::check_alive);
         match ended {
             Some(Err(ended)) => {
@@ -344,7 +358,7 @@ fn workload_shape(options: &Run) -> WorkloadShape {
     }
 }
 
-/// Prints what was measured, and the verdict.
+/// Prints the results of a run, its warnings and its verdict.
 pub(crate) fn print_report(console: Console, report: &Report) {
     console.print_stage(&report_text::table(report));
     if report.cluster.machine == "bench" {

@@ -1,4 +1,5 @@
-//! Turns Ctrl-C and SIGTERM into a flag. Every wait checks it and returns, so everything is removed on the way out.
+//! Turns SIGINT, SIGTERM and SIGHUP into a flag, so that an interrupted run can clean up. Code that waits polls the
+//! flag and returns an error. Destructors then remove the started nodes and their files.
 
 use crate::failure::{Exit, Failure};
 use margay_client::clock::now_ns;
@@ -8,16 +9,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Set when the run was asked to stop, or its time is over.
+/// Tells a run to stop, because a signal has arrived or an optional deadline has passed. Clones share the signal flag.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StopFlag {
     is_raised: Arc<AtomicBool>,
-    /// On the clock of `now_ns`.
+    /// The deadline, on the clock of `now_ns`.
     end: Option<Duration>,
 }
 
 impl StopFlag {
-    /// A flag that is set by the first signal from now on.
+    /// Installs the signal handlers, and returns a flag that they set.
     pub(crate) fn on_signals() -> Result<Self, Failure> {
         let stop = Self::default();
         for signal in [SIGINT, SIGTERM, SIGHUP] {
@@ -27,7 +28,8 @@ impl StopFlag {
         Ok(stop)
     }
 
-    /// The same flag, which also stops after this time at the latest.
+    /// Returns a flag that reacts to the same signals, and also expires after `time`. An earlier deadline of `self`
+    /// still applies.
     pub(crate) fn with_timeout(&self, time: Duration) -> Self {
         let end = Some(Duration::from_nanos(now_ns()) + time.min(self.time_left()));
         Self {
@@ -42,7 +44,7 @@ impl StopFlag {
         })
     }
 
-    /// Fails if the run was asked to stop, or its time is over.
+    /// Fails if a signal has arrived or the deadline has passed.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.require_no_signal()?;
         match self.time_left().is_zero() {
@@ -64,7 +66,8 @@ impl StopFlag {
         Ok(())
     }
 
-    /// Waits between two checks of something. Fails if the run was asked to stop.
+    /// Sleeps for `time`, for example between two polls. Fails if the run must stop, which is checked before and after
+    /// the sleep.
     pub(crate) fn pause(&self, time: Duration) -> Result<(), Failure> {
         self.check()?;
         std::thread::sleep(time);
@@ -72,7 +75,8 @@ impl StopFlag {
     }
 }
 
-/// For a verb without the flag. The kernel drops a signal for process 1 of a container, unless it has a handler.
+/// Makes SIGINT and SIGTERM exit the process if it has pid 1, as in a container. The kernel drops these signals for pid
+/// 1 unless it has a handler. Needed by a subcommand that uses no `StopFlag`.
 pub(crate) fn exit_on_signal_as_init() {
     if rustix::process::getpid().is_init() {
         for signal in [SIGINT, SIGTERM] {

@@ -1,21 +1,24 @@
-//! The TLS of a run: with the user's certificate for a cluster that exists, or with new ones for one that is started.
+//! Decides how a run uses TLS. For an existing cluster, the generator uses the user's certificate, from the options or
+//! the environment. A cluster that is started for the run gets newly created certificates instead.
 
 use crate::failure::{Exit, Failure};
 use crate::plan::tls::TlsOptions;
 use margay_client::tls::{self, Choice, Mode, Tls};
 
 impl TlsOptions {
-    /// Whether nodes that are started require TLS. The environment is meant for other clusters.
+    /// Returns whether nodes that are started for the run require TLS. Only `--tls` counts, because the `MARGAY_TLS`
+    /// variables are meant for existing clusters.
     pub(crate) fn is_for_started_nodes(&self) -> bool {
         self.tls.is_some_and(|it| it != Mode::Off)
     }
 
-    /// Whether the options and the environment ask for TLS towards a cluster that exists.
+    /// Returns whether the options or the environment enable TLS for connections to an existing cluster.
     pub(crate) fn is_chosen(&self) -> bool {
         self.chosen().is_ok_and(|it| it.is_some())
     }
 
-    /// Makes the options and the environment hold for all connections of this process.
+    /// Makes the TLS configuration from the options and the environment the default for all connections of this
+    /// process.
     pub(crate) fn apply(&self) -> Result<(), Failure> {
         self.chosen().map(tls::set_default)
     }

@@ -1,16 +1,16 @@
-//! The values of `--fail-if` and `--slo`: limits for the results of a run.
+//! Parses and evaluates the values of `--fail-if` and `--slo`, which set limits for the results of a run.
 
 use margay_client::input::{rate, time};
 use std::str::FromStr;
 
-/// A comparison that is true of a result that is too bad.
+/// A comparison of a metric with a limit, such as `p99>5ms`. The condition is true if the result is unacceptable.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Condition {
     pub(crate) metric: Metric,
     relation: Relation,
-    /// In microseconds, if it is a latency.
+    /// The value that the metric is compared with. A latency is in microseconds.
     pub(crate) limit: f64,
-    /// As the user wrote it.
+    /// The condition as the user wrote it, for messages.
     pub(crate) text: String,
 }
 
@@ -22,7 +22,8 @@ enum Relation {
     AtMost,
 }
 
-/// One number of the results of a run.
+/// A number that a run measures: the throughput (`Done`), a latency percentile, the longest latency, or the count of
+/// errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Metric {
     Done,
@@ -35,7 +36,7 @@ pub(crate) enum Metric {
     Errors,
 }
 
-/// What runs are compared by: a result, or what an operation cost the servers.
+/// A quantity by which runs are compared: a metric, or the servers' processor time or written bytes per operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Figure {
     Of(Metric),
@@ -44,7 +45,7 @@ pub(crate) enum Figure {
 }
 
 impl Condition {
-    /// Parses an objective such as `p99=2ms`. The condition is true if it is missed.
+    /// Parses a latency objective such as `p99=2ms`. The resulting condition is true if the objective is missed.
     pub(crate) fn of_objective(text: &str) -> Result<Self, String> {
         let form = "write a percentile and a time, such as p99=2ms";
         let sides = text.split_once("<=").or(text.split_once('=')).ok_or(form)?;
@@ -117,7 +118,7 @@ impl Metric {
         Self::Errors,
     ];
 
-    /// What a run comes down to, where it has only one line.
+    /// The metrics that summarise a run, for example in one line of output.
     pub(crate) const MAIN: [Self; 4] = [Self::Done, Self::P50, Self::P99, Self::P999];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -159,7 +160,8 @@ impl Figure {
         }
     }
 
-    /// Turns a ratio of new to base so that more is better.
+    /// Converts the ratio `new / base` of this figure into a gain, which is above 1 if the new value is better. The
+    /// ratio is inverted for all figures except the throughput.
     pub(crate) fn gain(self, ratio: f64) -> f64 {
         if self == Self::Of(Metric::Done) {
             ratio

@@ -1,4 +1,5 @@
-//! The options of `loadgen etcd`.
+//! The options of `loadgen etcd`, which puts load on etcd's API. The server is either etcd itself or a *door*, which is
+//! Margay's etcd proxy (`margay etcd`).
 
 use crate::plan::keys::Skew;
 use crate::plan::rate::{Arrival, Rate};
@@ -9,9 +10,10 @@ use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A value begins with the number of its key, and the time of its put.
+/// The smallest size of a value. Each value begins with the number of its key (4 bytes) and the time of its put (8
+/// bytes).
 pub(crate) const VALUE_BYTES_MIN: u32 = 12;
-/// A request must fit the window that HTTP/2 gives a new stream.
+/// The largest size of a value. A request must fit into the initial flow-control window of an HTTP/2 stream.
 const VALUE_BYTES_MAX: u32 = 60 << 10;
 
 pub(crate) const HELP: &str = "\
@@ -39,18 +41,18 @@ pub(crate) enum Op {
     Watch,
 }
 
-/// A door, or a member of etcd.
+/// The address of a door or of an etcd member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub(crate) address: String,
-    /// `None` if it has no scheme.
+    /// Whether the address began with `https://` rather than `http://`. `None` if it had no scheme.
     pub(crate) has_tls: Option<bool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TlsFiles {
     pub(crate) authorities: PathBuf,
-    /// The certificate of the generator, and its key.
+    /// The generator's client certificate and its private key.
     pub(crate) own: Option<(PathBuf, PathBuf)>,
 }
 
@@ -169,7 +171,8 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// The one or two clusters, each with its files.
+    /// Returns the endpoints and TLS files of the cluster under test, and then those of the `--against` cluster, if
+    /// there is one.
     pub(crate) fn clusters(&self) -> impl Iterator<Item = (&[Endpoint], Option<TlsFiles>)> {
         let own = self.tls_cert.clone().zip(self.tls_key.clone());
         let files = self
@@ -185,7 +188,7 @@ impl Etcd {
         self.rounds() == 1 && self.against.is_empty()
     }
 
-    /// The share of reads among the operations.
+    /// Returns the fraction of operations that are reads: 1 for `--op get`, and otherwise 0.
     pub(crate) fn reads(&self) -> f64 {
         (self.op == Op::Get).into()
     }
@@ -219,7 +222,7 @@ impl Etcd {
     }
 }
 
-/// Reads an address, also as the URL that etcd's tools take.
+/// Parses `HOST:PORT`, which may also be written as an `http://` or `https://` URL, as for etcd's own tools.
 fn address(text: &str) -> Result<Endpoint, &'static str> {
     let text = text.trim().trim_end_matches('/');
     let (has_tls, address) = match text.split_once("://") {

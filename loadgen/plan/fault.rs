@@ -1,37 +1,37 @@
-//! The value of `--fault`: what happens to which node, when, and for how long.
+//! Parses the value of `--fault`, which says which node is killed or paused during a run, when, and for how long.
 
 use margay_client::input::time;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// One planned fault.
+/// A fault that the user asked for, such as `at=5s kill-leader for=1s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
-    /// Counts from the start of the measured time.
+    /// When the fault is due, counted from the end of the warm-up.
     pub(crate) at: Duration,
     pub(crate) name: &'static str,
     pub(crate) kind: FaultKind,
     pub(crate) victim: Victim,
-    /// How long the node is away; `None` for the rest of the measured time.
+    /// How long the node stays killed or paused. `None` means until the end of the measurement.
     pub(crate) length: Option<Duration>,
 }
 
-/// What happens to the process.
+/// What a fault does to the process of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultKind {
-    /// It ends, and its peers see their connections close.
+    /// The process is killed, so its peers see their connections close.
     Kill,
-    /// It stands still, and its peers notice only the silence.
+    /// The process is stopped with SIGSTOP. Its connections stay open, so its peers only notice that it is silent.
     Pause,
 }
 
-/// Which node is harmed.
+/// The node that a fault targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Victim {
-    /// The one that leads the most groups of the keyspace.
+    /// The node that leads the most groups of the keyspace.
     Leader,
-    /// The one that leads the fewest.
+    /// The node that leads the fewest groups of the keyspace.
     Follower,
 }
 

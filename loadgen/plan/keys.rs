@@ -1,4 +1,5 @@
-//! The keys of a load on `map` or `kv`: their bytes, and how often each is drawn.
+//! Generates the keys for a load on a key-value store. Keys are identified by numbers: `KeySampler` draws a number, and
+//! `KeyNames` converts it to the bytes of the key.
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -6,21 +7,23 @@ use rand_distr::Zipf;
 use std::fmt;
 use std::str::FromStr;
 
-/// The end of a key, in which it differs from all others.
+/// The number of hexadecimal digits at the end of a key. Keys differ only in these digits.
 pub(crate) const DIGITS: usize = 8;
 
-/// What all keys begin with, repeated or cut to fit. Long keys so share a long prefix, as those of Kubernetes do.
+/// The text before the digits, repeated or truncated to reach the key size. Long keys thus share a long prefix, as
+/// those of Kubernetes do.
 const PREFIX: &[u8] = b"loadgen/registry/pods/default/";
 
-/// How often keys are drawn.
+/// The probability distribution from which keys are drawn.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Skew {
     Uniform,
-    /// The key of rank `n` in proportion to `n` to the minus this.
+    /// A Zipf distribution with the exponent `s`. The key of rank `n` is drawn with a probability proportional to
+    /// `1 / n^s`.
     Zipf(f64),
 }
 
-/// Draws the numbers below a count.
+/// Draws random key numbers from `0..count`.
 #[derive(Debug)]
 pub(crate) struct KeySampler {
     count: u32,
@@ -51,7 +54,7 @@ impl KeySampler {
     }
 }
 
-/// Writes keys of one size.
+/// Converts key numbers to keys of a fixed size, in a reused buffer.
 #[derive(Debug)]
 pub(crate) struct KeyNames(Vec<u8>);
 
@@ -67,7 +70,9 @@ impl KeyNames {
         )
     }
 
-    /// Keys with neighbouring numbers lie far apart, so neither the order of filling nor the hot keys favour a tree.
+    /// Returns the key with this number. The number is scrambled, so that consecutive numbers are far apart in key
+    /// order. Otherwise a tree in the server would benefit from keys that are inserted in order, and from adjacent hot
+    /// keys.
     pub(crate) fn of(&mut self, number: u32) -> &[u8] {
         let scrambled = number.wrapping_mul(0x9e37_79b1);
         for (position, digit) in self.0.iter_mut().rev().take(DIGITS).enumerate() {

@@ -1,4 +1,5 @@
-//! The operations that are sent, and when. They follow from the options and a seed, never from what happens in the run.
+//! Describes a run before it starts: its options, and which operations are sent at which times. The plan depends only
+//! on the options and a seed, never on what happens during the run.
 
 pub(crate) mod condition;
 pub(crate) mod etcd;

@@ -1,9 +1,9 @@
-//! The settings of the nodes that are started for a run.
+//! The options that configure the nodes which the generator starts for a run.
 
 use clap::Args;
 use std::path::PathBuf;
 
-/// A key of `margay config reference`, and its value.
+/// A server setting as a key and a value. `margay config reference` lists the keys.
 pub(crate) type Setting = (String, String);
 
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
@@ -16,13 +16,13 @@ pub(crate) struct Nodes {
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting, conflicts_with = "endpoints")]
     pub(crate) set: Vec<Setting>,
 
-    /// Where their temporary directory is made, if not in that of the system.
+    /// The directory in which the nodes' temporary directory is created. `None` means the system's default.
     #[arg(skip)]
     pub(crate) parent: Option<PathBuf>,
 }
 
 impl Nodes {
-    /// The same nodes with further settings, which win.
+    /// Returns a copy with `settings` appended. They override earlier values of the same keys.
     pub(crate) fn with(&self, settings: &[Setting]) -> Self {
         Self {
             set: [&self.set, settings].concat(),
@@ -30,7 +30,7 @@ impl Nodes {
         }
     }
 
-    /// The options for the server.
+    /// Returns the `--profile` and `--set` arguments for the server's command line.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let profile = self.profile.iter().map(|it| format!("--profile={it}"));
         let set = self
@@ -41,7 +41,8 @@ impl Nodes {
     }
 }
 
-/// Only the server knows its keys and their values.
+/// Parses `KEY=VALUE`. Rejects `listen` and `data`, which the generator sets itself. All other validation is left to
+/// the server, because only the server knows its keys and their values.
 pub(crate) fn setting(text: &str) -> Result<Setting, &'static str> {
     match text
         .split_once('=')

@@ -8,7 +8,7 @@ use std::str::FromStr;
 /// The greatest rate: one operation every ten nanoseconds, far more than the generator can send.
 const RATE_MAX: u64 = 100_000_000;
 
-/// Operations per second, at least one.
+/// A rate in operations per second, from 1 to `RATE_MAX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rate(u64);
 
@@ -27,7 +27,7 @@ impl Rate {
         Self(per_s)
     }
 
-    /// Operations per second.
+    /// Returns the number of operations per second.
     pub(crate) const fn per_s(self) -> u64 {
         self.0
     }

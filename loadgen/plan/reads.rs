@@ -1,4 +1,4 @@
-//! How and where a load reads.
+//! The values of `--level` and `--read-from`: the consistency of reads, and the members of a group that receive them.
 
 use clap::ValueEnum;
 use margay_client::ReadFrom;

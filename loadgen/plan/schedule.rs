@@ -1,8 +1,9 @@
-//! The times at which sends are due in an open loop. They never depend on what happens in the run.
+//! Computes the send times of an open loop, which is a load that sends at a given rate without waiting for responses.
+//! The times never depend on what happens during the run.
 //!
 //! ```text
-//!   constant   |   |   |   |   |        send n is due at start + n / rate, exactly: no error adds up
-//!   poisson    || |     |  |    |       the intervals are drawn from the exponential distribution, by seed
+//!   constant   |   |   |   |   |     send n is due at start + n / rate, so rounding errors do not accumulate
+//!   poisson    || |     |  |    |    the intervals are exponentially distributed, and determined by a seed
 //! ```
 
 use crate::plan::rate::{Arrival, Rate};
@@ -10,7 +11,7 @@ use margay_types::Random;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// The scheduled times of an open loop, in order.
+/// Produces the send times of an open loop, in ascending order.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     rate: Rate,
@@ -19,17 +20,17 @@ pub(crate) struct Schedule {
     next_ns: u64,
 }
 
-/// The state from which the next time is computed.
+/// The state from which the next send time is computed.
 #[derive(Debug)]
 enum ArrivalState {
-    /// How many sends were scheduled so far.
+    /// Equal intervals. `count` is the number of sends taken so far.
     Constant { count: u64 },
-    /// The time since the start, with its fraction of a nanosecond.
+    /// Random intervals. `offset_ns` is the time from the start to the next send, including fractions of a nanosecond.
     Poisson { random: Random, offset_ns: f64 },
 }
 
 impl Schedule {
-    /// A schedule whose first send is due at `start_ns`.
+    /// Creates a schedule whose first send is due at `start_ns`.
     pub(crate) fn new(rate: Rate, arrival: Arrival, start_ns: u64, seed: u64) -> Self {
         let state = match arrival {
             Arrival::Constant => ArrivalState::Constant { count: 0 },
@@ -46,12 +47,12 @@ impl Schedule {
         }
     }
 
-    /// When the next send is due.
+    /// Returns the time at which the next send is due.
     pub(crate) const fn next_ns(&self) -> u64 {
         self.next_ns
     }
 
-    /// Takes the next send. Returns its time, and computes that of the following one.
+    /// Returns the time of the next send, and advances the schedule to the send after it.
     pub(crate) fn take(&mut self) -> u64 {
         let taken_ns = self.next_ns;
         let per_s = self.rate.per_s();
@@ -77,9 +78,9 @@ impl Schedule {
     }
 }
 
-/// Draws an interval from the exponential distribution, by inversion. Its mean is 1.
+/// Draws an interval from the exponential distribution with mean 1, by inverse transform sampling.
 fn draw_interval(random: &mut Random) -> f64 {
-    // A double holds 53 bits. The half step avoids the logarithm of 0.
+    // Use 53 random bits, which is the precision of an `f64`. Adding 0.5 avoids the logarithm of 0.
     let part = ((random.next_number() >> 11) as f64 + 0.5) / (1_u64 << 53) as f64;
     -part.ln()
 }

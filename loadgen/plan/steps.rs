@@ -1,4 +1,5 @@
-//! The options that say which rates a sweep tries, and when one holds.
+//! The options of a sweep, which measures at rising rates. They say which rates are tried, and which latencies a rate
+//! must meet to *hold* (to pass). The *knee* is the highest rate that holds.
 
 use crate::plan::condition::Condition;
 use crate::plan::rate::Rate;
@@ -22,7 +23,11 @@ pub(crate) struct Steps {
 }
 
 impl Steps {
-    /// A sweep overloads on purpose. Without a patience, the queue of such a step would overflow and end it.
+    /// Returns the default of `--patience` for a sweep: how long an operation may wait in the generator before it is
+    /// dropped. This is one second more than the highest limit of `--slo`.
+    ///
+    /// A sweep overloads the cluster on purpose. Without a timeout, the generator's queue would overflow and end the
+    /// sweep.
     pub(crate) fn queue_timeout(&self) -> Duration {
         let slo_us = self.slo.iter().map(|it| it.limit).fold(0.0, f64::max);
         Duration::from_secs_f64(1.0 + slo_us / 1e6)

@@ -1,4 +1,5 @@
-//! Where the load goes: the machine, its keyspace, and the options that only some machines have.
+//! The options that select the target of the load: the state machine and its keyspace (a named set of Raft groups that
+//! run this machine). Also defines the options that apply only to queues or only to key-value machines.
 
 use crate::plan::keys::{DIGITS, Skew};
 use clap::{Args, ValueEnum, value_parser};
@@ -9,16 +10,16 @@ const KEYS_MAX: u32 = 100_000_000;
 const KEY_BYTES_DEFAULT: u32 = 16;
 const KEY_BYTES_MAX: u32 = 1_024;
 
-/// The largest value: one read of a `kv` returns it whole.
+/// The largest value size. A single read of a `kv` can return a value of this size in full.
 const VALUE_BYTES_MAX: u32 = 128 << 10;
 
 const BATCH_DEFAULT: u16 = 16;
 const OUTSTANDING_DEFAULT: u32 = 1_024;
 
-/// The largest item. It fits into the output of a take.
+/// The largest size of a queue item. An item must fit into the response to one take command.
 const ITEM_BYTES_MAX: u32 = 63 << 10;
 
-/// The most bytes in the items of one push. It fits into a command.
+/// The largest total size of the items in one push, which must fit into one command.
 const BATCH_BYTES_MAX: u32 = 1_000 << 10;
 
 /// The machines that the generator can drive.
@@ -83,7 +84,7 @@ impl Target {
         matches!(self.machine, Machine::Map | Machine::Kv)
     }
 
-    /// The keys of all threads and groups together.
+    /// Returns the total number of keys, over all threads and groups.
     pub(crate) fn keys(&self) -> u32 {
         self.keys.unwrap_or(KEYS_DEFAULT)
     }
@@ -96,7 +97,7 @@ impl Target {
         self.skew.unwrap_or(Skew::Uniform)
     }
 
-    /// The name under which servers know the machine.
+    /// Returns the name under which servers know the state machine.
     pub(crate) const fn machine(&self) -> &'static str {
         match self.machine {
             Machine::Bench => "bench",
@@ -115,22 +116,24 @@ impl Target {
         })
     }
 
-    /// The items of one command.
+    /// Returns the number of queue items per command.
     pub(crate) fn batch(&self) -> u16 {
         self.batch.unwrap_or(BATCH_DEFAULT)
     }
 
-    /// The items that are pushed and not acknowledged, over all threads and groups.
+    /// Returns the number of pushed but unacknowledged items at which clients begin to take items, summed over all
+    /// threads and groups.
     pub(crate) fn outstanding(&self) -> u32 {
         self.outstanding.unwrap_or(OUTSTANDING_DEFAULT)
     }
 
-    /// Groups of a keyspace that the generator creates.
+    /// Returns the default number of groups for a keyspace that the generator creates.
     pub(crate) fn groups_default(&self) -> u32 {
         if self.is_kv() { 1 } else { 4 }
     }
 
-    /// Fails if the keys cannot be divided among so many groups and clients.
+    /// Fails if the keys cannot be divided among the groups and clients. A `kv` has only one group, and each client
+    /// needs at least one key.
     pub(crate) fn check_divisible(&self, groups: u32, clients: u32) -> Result<(), &'static str> {
         if self.is_kv() && groups > 1 {
             return Err("--machine kv has one group: leave --groups out");
@@ -141,7 +144,8 @@ impl Target {
         Ok(())
     }
 
-    /// Fails if the machine cannot take commands or items of this size, or this share of reads.
+    /// Fails if an option does not apply to the chosen machine, or if the machine does not support this `--size` or
+    /// this fraction of reads.
     pub(crate) fn validate(&self, size: u32, reads: f64) -> Result<(), &'static str> {
         if !self.has_keys() && (self.keys.or(self.key_size).is_some() || self.skew.is_some()) {
             return Err("--keys, --key-size and --skew need --machine map or kv");

@@ -1,4 +1,4 @@
-//! The options with which a run proves who it is.
+//! The TLS options of a run: the mode, the trusted certificate authorities, and the generator's own certificate.
 
 use clap::Args;
 use margay_client::tls::Mode;

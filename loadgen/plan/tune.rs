@@ -1,4 +1,4 @@
-//! The options of `loadgen tune`, apart from those of its load.
+//! The options that are specific to `loadgen tune`. The load itself is described by the options of `run`.
 
 use crate::plan::condition::{Condition, Figure, Metric};
 use crate::plan::nodes::{Setting, setting};
@@ -50,7 +50,8 @@ pub(crate) struct Tuning {
 }
 
 impl Goal {
-    /// What decides. At a fixed rate, every setting that keeps up does as many operations.
+    /// Returns the quantity by which settings are compared for this goal. At a fixed rate, all settings that keep up
+    /// have the same throughput, so the throughput goal then compares the processor time per operation.
     pub(crate) const fn figure(self, rate: Option<Rate>) -> Figure {
         match (self, rate) {
             (Self::Latency, _) => Figure::Of(Metric::P99),

@@ -1,19 +1,20 @@
-//! The operations of the clients: their payloads and their mix, from a seed.
+//! Generates the payloads of commands, and the mix of reads and writes, from a seed.
 //!
-//! A payload consists of the sequence number, and of filler from a pool of random bytes. The place in the pool follows
-//! from the client and the number. So the payload can be written again when the answer arrives, and is not kept:
+//! A payload consists of the command's sequence number, followed by filler from a pool of random bytes. The offset into
+//! the pool is a hash of the client and the sequence number. The generator therefore need not store a payload, because
+//! it can regenerate the payload when the response arrives:
 //!
 //! ```text
-//!   payload   sequence u64 | pool[place .. place + size - 8]        place = mix(client, sequence)
+//!   payload   sequence u64 | pool[offset .. offset + size - 8]        offset = mix(client, sequence)
 //! ```
 
 use margay_client::input::size;
 use margay_resources::bench::SEQUENCE_BYTES;
 
-/// The largest payload: the limit of a command without its header.
+/// The largest payload: the size limit of a command, minus its header.
 const SIZE_BYTES_MAX: u32 = (1 << 20) - 24;
 
-/// How many places the pool has. A power of two.
+/// The number of offsets in the pool at which a filler can start. Must be a power of two.
 const POOL_OFFSETS: u64 = 1 << 16;
 
 /// The kind of an operation.
@@ -21,7 +22,7 @@ const POOL_OFFSETS: u64 = 1 << 16;
 pub(crate) enum Kind {
     /// A command, which changes the state.
     Write,
-    /// A query, which does not.
+    /// A query, which leaves the state unchanged.
     Read,
 }
 
@@ -30,13 +31,13 @@ pub(crate) enum Kind {
 pub(crate) struct Workload {
     pool: Vec<u8>,
     filler_bytes: usize,
-    /// An operation is a read if the drawn number is below this. Numbers are below 2^32.
+    /// An operation is a read if a random 32-bit number is below this threshold.
     reads_below: u64,
     state: u64,
 }
 
 impl Workload {
-    /// Commands of `size` bytes. `reads` is the share of reads, from 0 to 1.
+    /// Creates a workload whose commands have `size` bytes. `reads` is the fraction of reads, from 0 to 1.
     pub(crate) fn new(size: u32, reads: f64, seed: u64) -> Self {
         let size = usize::try_from(size).expect("a payload is in memory");
         let filler_bytes = size
@@ -76,7 +77,7 @@ impl Workload {
     }
 }
 
-/// Parses the size of a command, which must have room for its sequence number.
+/// Parses the size of a command, which must be large enough for the sequence number and at most `SIZE_BYTES_MAX`.
 pub(crate) fn command_size(text: &str) -> Result<u32, String> {
     let range = SEQUENCE_BYTES as u64..=u64::from(SIZE_BYTES_MAX);
     let bytes = Some(size(text)?).filter(|bytes| range.contains(bytes));
@@ -93,7 +94,7 @@ pub(crate) fn share(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Converts a share to a count of 2^32 parts.
+/// Scales a fraction between 0 and 1 to an integer between 0 and 2^32.
 fn parts_of_2_32(share: f64) -> u64 {
     #[expect(
         clippy::cast_possible_truncation,
@@ -104,7 +105,7 @@ fn parts_of_2_32(share: f64) -> u64 {
     parts
 }
 
-/// Scrambles 64 bits, one to one, without a visible pattern (the finalizer of SplitMix64).
+/// Hashes 64 bits with the finalizer of SplitMix64. Different inputs always give different outputs.
 pub(crate) const fn mix(number: u64) -> u64 {
     let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

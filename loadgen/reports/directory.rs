@@ -1,4 +1,5 @@
-//! The directory with the report of a run: `run.json`, and a log of latencies for each kind of operation.
+//! Creates and writes the directories in which reports are saved. The directory of a run contains `run.json`, and a
+//! latency log for each kind of operation (`write.hlog`, `read.hlog`).
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -12,16 +13,19 @@ use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The parent directory of reports for people, if none is given.
+/// The directory below which reports are saved if `--out` is not given.
 const OUT_DEFAULT: &str = "loadgen-out";
 
-/// A directory that exists.
+/// A report directory that has been created.
 #[derive(Debug)]
 pub(crate) struct ReportDirectory(PathBuf);
 
 impl ReportDirectory {
-    /// Makes the directory for the report. This is done before the run, so that no time is spent on a result that
-    /// cannot be saved. Removes an older report, which could be mistaken for the result of a failed run.
+    /// Creates the directory for the report of a single run. Returns `None` for JSON output without `--out`, which
+    /// saves no report.
+    ///
+    /// Called before the run, so that no time is spent on a result that cannot be saved. An older report in the
+    /// directory is removed, because it could be mistaken for the new result if the run fails.
     pub(crate) fn of(out: Option<&Path>, output: Output) -> Result<Option<Self>, Failure> {
         let directory = match (out, output) {
             (Some(directory), _) => directory.to_owned(),
@@ -42,7 +46,8 @@ impl ReportDirectory {
         Ok(Some(directory))
     }
 
-    /// Makes the directory for several runs. It must be empty, because older runs would be taken for a part of them.
+    /// Creates the directory for a series of runs. Fails if `out` is not empty, because older runs would be mistaken
+    /// for a part of the series.
     pub(crate) fn for_several(out: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = out else {
             return Self::new_in(
@@ -60,14 +65,15 @@ impl ReportDirectory {
         Self::at(path.to_owned())
     }
 
-    /// Makes this directory, unless it exists.
+    /// Creates the directory at `path`, unless it exists.
     pub(crate) fn at(path: PathBuf) -> Result<Self, Failure> {
         fs::create_dir_all(&path)
             .map_err(|error| Failure::of_path("make a directory", &path, &error))?;
         Ok(Self(path))
     }
 
-    /// Makes a new directory with this name, or with a number after it. Earlier reports are never overwritten.
+    /// Creates a new directory `name` in `parent`. If the name is taken, a number is appended, so that no earlier
+    /// report is overwritten.
     fn new_in(parent: &Path, name: &str) -> Result<Self, Failure> {
         let failed = |path: &Path, error| Failure::of_path("make a directory", path, &error);
         fs::create_dir_all(parent).map_err(|error| failed(parent, error))?;
@@ -89,7 +95,8 @@ impl ReportDirectory {
         &self.0
     }
 
-    /// Writes the report and the logs of a run. `started` is the start of the measured time, since the epoch.
+    /// Writes the report and the latency logs of a run. `started` is the start of the measurement, as time since the
+    /// Unix epoch.
     pub(crate) fn save(
         &self,
         report: &Report,
@@ -111,12 +118,13 @@ impl ReportDirectory {
         Ok(())
     }
 
-    /// Writes a file of text.
+    /// Writes `text` and a newline to the file `name` in this directory.
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
         self.file(name, |out| writeln!(out, "{text}"))
     }
 
-    /// Removes these folders of it, and then itself if nothing else is there. What cannot be removed stays.
+    /// Removes the named subdirectories, and then this directory if it is empty. `OUT_DEFAULT` is removed too if that
+    /// leaves it empty. Errors are ignored.
     pub(crate) fn discard(&self, folders: &[&str]) {
         for folder in folders {
             let _ = fs::remove_dir_all(self.0.join(folder));
@@ -126,7 +134,7 @@ impl ReportDirectory {
         }
     }
 
-    /// Removes a file of an earlier run, which would look like a part of this one.
+    /// Removes a file of an earlier run if it exists, so that it is not mistaken for a part of this run.
     fn remove(&self, name: &str) -> Result<(), Failure> {
         let path = self.0.join(name);
         match fs::remove_file(&path) {
@@ -152,17 +160,18 @@ impl ReportDirectory {
     }
 }
 
-/// The time since the epoch, by the wall clock. Used for names and dates, never for measurements.
+/// Returns the wall-clock time since the Unix epoch. Used for names and dates, never for measurements.
 pub(crate) fn wall_time() -> Duration {
     let now = clock_gettime(ClockId::Realtime);
     let seconds = u64::try_from(now.tv_sec).unwrap_or_default();
     Duration::new(seconds, u32::try_from(now.tv_nsec).unwrap_or_default())
 }
 
-/// Formats a time as `20251125-0012`, in UTC. Such names sort by time.
+/// Formats seconds since the Unix epoch as `20251125-0012`, in UTC. Such names sort chronologically.
 fn date_and_time(seconds: u64) -> String {
     let (days, rest) = (seconds / 86_400, seconds % 86_400);
-    // With years that begin in March, the leap day is the last day of its year (days from civil, Hinnant).
+    // This is Howard Hinnant's algorithm for converting days to a civil date. Its years begin in March, so that the
+    // leap day is the last day of a year.
     let shifted = days + 719_468;
     let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
     let year_of_era =

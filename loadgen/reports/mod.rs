@@ -1,4 +1,5 @@
-//! The results of a run: JSON for programs, text for people, and a directory with the JSON and the latency logs.
+//! Reports the results of a run: as JSON for programs, as text for people, and as a directory with the JSON and the
+//! latency logs.
 
 pub(crate) mod directory;
 pub(crate) mod report;

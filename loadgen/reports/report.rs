@@ -1,5 +1,10 @@
-//! The report of a run: the object in `run.json` and in the output of `-o json`. Its keys are an interface: keys are
-//! added, but never renamed or removed. A key without a value is absent.
+//! Defines the report of a run, which is the JSON object in `run.json` and in the output of `-o json`.
+//!
+//! Scripts rely on the keys, so keys may be added, but are never renamed or removed. A key without a value is omitted,
+//! except for a few keys of `WorkloadShape`, which are null.
+//!
+//! The *measured time* is the part of a run after the warm-up. In an *open loop*, the generator sends operations on a
+//! schedule (`--rate`). In a *closed loop*, a client sends its next operation when an earlier one is answered.
 
 use crate::host::facts::Host;
 use crate::latency::histogram::{Latencies, SecondSummary};
@@ -11,16 +16,17 @@ use crate::servers::faults::InjectedFault;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The version of the layout.
+/// The version of the JSON format.
 pub(crate) const SCHEMA: u32 = 1;
 
-/// Stands for the machine and the server behind etcd's API. Nodes, shards and groups are unknown there, and 0.
+/// The placeholder for the names of the state machine and the server in a run against etcd's API. Such a run cannot
+/// know the numbers of nodes, shards and groups, and reports them as 0.
 pub(crate) const ETCD: &str = "etcd";
 
-/// A pause of the generator below this share of the longest latency has not caused it.
+/// A stall of the generator that is shorter than this fraction of the longest latency is not considered its cause.
 const STALL_SHARE_MIN: f64 = 0.25;
 
-/// The whole report of a run.
+/// The report of one run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Report {
     pub(crate) schema: u32,
@@ -38,25 +44,26 @@ pub(crate) struct Report {
     /// The processor time of the generator per operation of the measured time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_cpu_us_per_operation: Option<f64>,
-    /// The share of the measured time in which the busiest thread of the generator was busy.
+    /// The fraction of the measured time in which the busiest thread of the generator was running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_busy: Option<f64>,
-    /// How many seconds of it the generator did not run at all, because it was stopped or had no processor. Absent if
-    /// it always ran.
+    /// The number of seconds of the measured time in which the generator did not run at all, because it was stopped or
+    /// got no processor. Absent if it never stalled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_stalled_s: Option<f64>,
-    /// Highest resident memory of any node, in bytes.
+    /// The peak resident memory of any node, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server_rss_bytes_max: Option<u64>,
-    /// How many bytes all nodes wrote to their disks per operation of the measured time. This includes the log on
-    /// every member, checkpoints, and the filling of spare segments. Absent unless the nodes were started for the run.
+    /// The bytes that all nodes wrote to their disks, per operation of the measured time. This includes the log on
+    /// every member, checkpoints, and the zero-filling of preallocated log segments. Absent unless the nodes were
+    /// started for the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log_bytes_per_operation: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) floor: Option<FloorUs>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) durable: Option<&'static str>,
-    /// The I/O drivers of the nodes, with the reason if they are not io_uring.
+    /// The I/O drivers of the nodes. A driver other than io_uring comes with the reason why it is used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) driver: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,55 +72,56 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) generator: Option<GeneratorReport>,
     pub(crate) per_second: Vec<PerSecond>,
-    /// The share of a core that each thread of the generator used.
+    /// The fraction of a core that each thread of the generator used.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) client_threads_busy: Vec<f64>,
-    /// The highest share of the measured time in which one of these threads waited for a core.
+    /// The highest fraction of the measured time that any generator thread spent waiting for a core.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_waiting: Option<f64>,
-    /// The share of the time in which the cores that the generator may use were busy, with any program.
+    /// The utilisation, by all programs together, of the cores that the generator may run on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_busy: Option<f64>,
-    /// The share of their time that the hypervisor gave to others.
+    /// The fraction of time that the hypervisor took from the cores that the generator may run on (steal time).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_stolen: Option<f64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) faults: Vec<InjectedFault>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) verdict: Option<Verdict>,
-    /// Names the round of `--pair`. Only the two runs of one round have the same name.
+    /// The id of the round, if the run is part of an A/B comparison such as `--pair`. A round has one run of each side,
+    /// and only those two runs share the id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) round: Option<String>,
-    /// The words of the command line.
+    /// The generator's command line, one argument per element.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) command: Vec<String>,
-    /// The programs that were not optimised. A run with any is no measurement.
+    /// The programs of the run that were unoptimised builds. If there are any, the run does not count as a measurement.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) unoptimised: Vec<&'static str>,
-    /// The program of started nodes, or the endpoints of others.
+    /// The path of the server program if the nodes were started for the run, and otherwise the endpoints.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server: Option<String>,
-    /// The profile that started nodes were given.
+    /// The `--profile` of the nodes that were started for the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) profile: Option<String>,
-    /// The settings that the nodes report, and those of `--set`.
+    /// The settings that the nodes report, merged with those given by `--set`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) settings: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) write_time: Option<WriteTime>,
-    /// The first reason that etcd's API gave for a failed call.
+    /// The error of the first failed call, in a run against etcd's API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<String>,
 }
 
-/// Whether the numbers of a run show the cluster.
+/// The assessment of whether a run measured the cluster, or the limits of the generator or its host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Verdict {
-    /// False if the run is incomplete, or ends with the exit code of an invalid run.
+    /// False if the run is incomplete, or if it fails the validity rules of `verdict::require_valid`.
     pub(crate) valid: bool,
     pub(crate) limited_by_generator: bool,
     pub(crate) limited_by_host: bool,
-    /// The same in words, with the reasons.
+    /// The verdict and its reasons, as text for people.
     pub(crate) text: String,
 }
 
@@ -128,13 +136,13 @@ pub(crate) struct ServerVersion {
 /// The cluster under load.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Topology {
-    /// Whether it was started for this run.
+    /// Whether the cluster was started for this run.
     pub(crate) spawned: bool,
     pub(crate) nodes: usize,
     pub(crate) shards: usize,
     pub(crate) groups: usize,
     pub(crate) machine: &'static str,
-    /// Whether the generator was told to use TLS; absent if not.
+    /// Whether the generator was configured to use TLS. Omitted from the JSON if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) tls: bool,
 }
@@ -157,28 +165,28 @@ pub(crate) struct WorkloadShape {
     pub(crate) connections: u16,
     pub(crate) threads: u16,
     pub(crate) patience_s: Option<f64>,
-    /// The faults that were asked for.
+    /// The values of `--fault`.
     pub(crate) fault: Vec<String>,
-    /// The items of one command to a queue.
+    /// The number of items per command, for a load on a queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) batch: Option<u16>,
-    /// The unacknowledged items at which takes begin.
+    /// The number of unacknowledged queue items at which clients begin to take items.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outstanding: Option<u32>,
-    /// The keys of a `map` or `kv`.
+    /// The number of keys, for a load on a key-value store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keys: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key_bytes: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) skew: Option<String>,
-    /// What an operation on etcd's API is.
+    /// The kind of operation, in a run against etcd's API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) op: Option<Op>,
-    /// Their events are the reads of the report.
+    /// The number of etcd watchers. The events that they receive are reported as the run's reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) watchers: Option<u16>,
-    /// Whether the sizes are those of Kubernetes; `size_bytes` is 0 then.
+    /// Whether keys and values imitate those of Kubernetes. If so, their sizes vary, and `size_bytes` is 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) kubernetes: Option<bool>,
 }
@@ -198,8 +206,8 @@ pub(crate) struct Operation {
     /// How many operations were answered, including answers after the measured time.
     pub(crate) count: u64,
     pub(crate) errors: u64,
-    /// How many operations were due in the measured time but never answered or never sent. Their age is part of the
-    /// latencies.
+    /// How many operations were due in the measured time but never answered or never sent. The time that they waited is
+    /// recorded as their latency.
     pub(crate) unanswered: u64,
     /// How many operations were answered per second, in the measured time.
     pub(crate) per_s: f64,
@@ -221,51 +229,58 @@ pub(crate) struct LatencyUs {
     pub(crate) max: f64,
 }
 
-/// The latency of the disk and the network without Margay.
+/// The latency of the disk and the network without Margay, in microseconds.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct FloorUs {
     pub(crate) sync_write_us_p50: f64,
     pub(crate) round_trip_us_p50: f64,
 }
 
-/// The results of the check.
+/// The results of the correctness check, which verifies that each command was applied exactly once and that the
+/// replicas agree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct CheckReport {
     /// How many commands were checked, including the warm-up.
     pub(crate) commands: u64,
-    /// How many items they pushed into queues. Each was acknowledged exactly once.
+    /// How many items the commands pushed into queues. Each item was acknowledged exactly once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) items: Option<u64>,
     pub(crate) applied_exactly_once: bool,
     pub(crate) replicas_agree: bool,
-    /// The index at which the replicas were compared, in the group where it is highest.
+    /// The log index at which the replicas were compared, for the group in which this index is highest.
     pub(crate) index: u64,
-    /// How many replicas were compared, in the group with the fewest.
+    /// How many replicas were compared, in the group where the fewest were compared.
     pub(crate) replicas: usize,
-    /// How many members that group has. Members that were not compared did not answer.
+    /// How many members the group of `replicas` has. Members that were not compared did not answer.
     pub(crate) members: usize,
-    /// The effect chain at that index.
+    /// The replicas' effect chain at `index`. The effect chain is a running hash of the results of applying the log.
     pub(crate) effect_chain: String,
-    /// How many commands were sent twice and had their outputs compared.
+    /// How many commands were deliberately sent twice, to check that both copies return the same output.
     pub(crate) repeated: u64,
 }
 
-/// How well the generator kept its schedule.
+/// How well the generator kept the schedule of an open loop.
+///
+/// A scheduled operation can only be sent by a *free* client, which is a client with fewer than `--in-flight`
+/// operations in flight. The wait for a free client is caused by the cluster. Any further delay is the generator's own
+/// *lateness*.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct GeneratorReport {
-    /// The lateness that the generator itself caused after a client had room: the 99th percentile, in microseconds.
+    /// The 99th percentile of the generator's own lateness, in microseconds.
     pub(crate) late_us_p99: f64,
-    /// The greatest such lateness. That much of the highest latencies may be the generator's.
+    /// The maximum of the generator's own lateness, in microseconds. The generator may have added this much to the
+    /// highest latencies.
     pub(crate) late_us_max: f64,
-    /// Whether the numbers show the cluster. False if the generator was too slow, or too many sends never left.
+    /// Whether the latencies can be attributed to the cluster. False if the generator was too slow, or if too many
+    /// operations were never sent.
     pub(crate) valid: bool,
-    /// How many sends left more than a millisecond after their scheduled time, whatever the reason.
+    /// How many operations were sent more than a millisecond after their scheduled time, for any reason.
     pub(crate) late_count: u64,
-    /// How many sends waited until a client had room.
+    /// How many operations had to wait for a free client.
     pub(crate) waited_count: u64,
-    /// How many sends never left, because they waited for room longer than the patience that the user set.
+    /// How many operations were never sent, because no client became free within `--patience` or before the run ended.
     pub(crate) unsent_count: u64,
-    /// How many answers refused a command for the moment. The client sends each of these commands again.
+    /// How many responses refused a command temporarily. The client retries each of these commands.
     pub(crate) refused_count: u64,
 }
 
@@ -274,7 +289,7 @@ pub(crate) struct GeneratorReport {
 pub(crate) struct PerSecond {
     pub(crate) second: u64,
     pub(crate) per_s: f64,
-    /// The 99th percentile, in microseconds; absent if nothing was answered.
+    /// The 99th percentile of the latencies, in microseconds; absent if nothing was answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) p99_us: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -294,7 +309,7 @@ impl ServerVersion {
 }
 
 impl Operation {
-    /// The results of one kind of operation over this many seconds.
+    /// Summarises the results for one kind of operation, from a measurement that lasted `elapsed_s` seconds.
     pub(crate) fn new(latencies: Latencies, errors: u64, elapsed_s: f64) -> Self {
         let is_empty = latencies.count + latencies.unanswered_count == 0;
         let per_s = latencies.in_time_count as f64 / elapsed_s;
@@ -316,12 +331,14 @@ impl Operation {
     }
 }
 
-/// Highest share of time in which the generator's thread may be busy. Above it, the run measures the limit of the
-/// generator.
+/// The highest acceptable utilisation of a generator thread, or of the host's cores. Above it, the run may be measuring
+/// their limit instead of the cluster's.
 pub(crate) const BUSY_MAX: f64 = 0.9;
 
 impl GeneratorReport {
-    /// Judges the schedule by the measured latencies, and by the share of time in which the thread was busy.
+    /// Creates the report and decides whether the schedule was valid. That requires that the generator's lateness is
+    /// small compared with the latencies, that almost all operations were sent, and that `busy` (the utilisation of the
+    /// busiest thread) is at most `BUSY_MAX`.
     pub(crate) fn new(
         punctuality: Punctuality,
         (refused_count, busy): (u64, Option<f64>),
@@ -349,12 +366,12 @@ impl GeneratorReport {
 }
 
 impl Operations {
-    /// The kinds of operation that the run had.
+    /// Returns the results for each kind of operation that the run had.
     pub(crate) fn kinds(&self) -> impl Iterator<Item = Operation> {
         [self.write, self.read].into_iter().flatten()
     }
 
-    /// Each kind by itself, with its name.
+    /// Returns the name of each kind of operation that the run had, with an `Operations` that contains only that kind.
     pub(crate) fn by_kind(&self) -> impl Iterator<Item = (&'static str, Self)> + use<> {
         let Self { write, read } = *self;
         let kinds = [
@@ -364,7 +381,8 @@ impl Operations {
         kinds.into_iter().filter(|(_, it)| it.kinds().count() > 0)
     }
 
-    /// Rates and errors are those of all kinds together; a latency is that of the slower kind, in microseconds.
+    /// Returns the value of a metric. Rates and errors are summed over reads and writes, and errors include unanswered
+    /// operations. A latency is the higher of the read and write latencies, in microseconds.
     pub(crate) fn value(&self, metric: Metric) -> Option<f64> {
         let slower = |part: fn(LatencyUs) -> f64| {
             self.kinds()
@@ -388,7 +406,7 @@ impl Operations {
         }
     }
 
-    /// How many operations were answered, of all kinds.
+    /// Returns how many reads and writes were answered.
     pub(crate) fn count(&self) -> u64 {
         let count = |operation: Option<Operation>| operation.map_or(0, |operation| operation.count);
         count(self.write) + count(self.read)
@@ -407,14 +425,15 @@ impl From<SecondSummary> for PerSecond {
 }
 
 impl Report {
-    /// Whether the generator's thread was busy almost all the time. If so, the cluster may be faster than the report
-    /// shows.
+    /// Returns whether a thread of the generator was busy almost all the time. If so, the cluster may be faster than
+    /// the report shows.
     pub(crate) fn is_limited_by_generator(&self) -> bool {
         self.client_busy.is_some_and(|busy| busy > BUSY_MAX)
     }
 
-    /// How long the generator was suspended, if that is a good part of the longest latency. In an outage of the
-    /// cluster, a short pause explains nothing.
+    /// Returns how many seconds the generator was suspended, if that is at least `STALL_SHARE_MIN` of the longest
+    /// latency. A shorter stall is ignored, because it cannot explain a much longer latency, such as that of a cluster
+    /// outage.
     pub(crate) fn distorting_stall_s(&self) -> Option<f64> {
         let latencies = self.operations.kinds().filter_map(|it| it.latency_us);
         let longest_s = latencies.map(|it| it.max / 1e6).fold(0.0, f64::max);
@@ -422,7 +441,7 @@ impl Report {
             .filter(|it| *it >= longest_s * STALL_SHARE_MIN)
     }
 
-    /// The report as one JSON object.
+    /// Returns the report as one JSON object.
     pub(crate) fn json(&self) -> String {
         serde_json::to_string(self).expect("reports have keys of text")
     }

@@ -1,6 +1,6 @@
-//! The report for people: one line per stage, and a table.
+//! Formats the report of a run for people: a line for each step of the run, and a table of the results.
 //!
-//! Numbers are rounded. `run.json` has all digits.
+//! Numbers are rounded. `run.json` has the full precision.
 
 use crate::host::facts::{Disk, Host};
 use crate::host::floor::FloorSummary;
@@ -12,13 +12,13 @@ use crate::reports::report::{
 use crate::reports::write_time::WriteTime;
 use std::path::Path;
 
-/// The column of the remark at the end of a line.
+/// The column at which a trailing remark begins.
 const REMARK_COLUMN: usize = 92;
 
-/// Digits of an effect chain that are shown.
+/// The number of hexadecimal digits shown of an effect chain, the hash by which replicas are compared.
 const CHAIN_DIGITS: usize = 6;
 
-/// The first line: versions, machine and disk.
+/// Formats the first line of the output: the server's version, and the host's kernel, cores and disk.
 pub(crate) fn head(margay: &ServerVersion, host: &Host) -> String {
     let name = if margay.version.starts_with(ETCD) {
         ""
@@ -31,7 +31,8 @@ pub(crate) fn head(margay: &ServerVersion, host: &Host) -> String {
         "{name}{}{}  {}kernel {}  {}",
         margay.version,
         commit.unwrap_or_default(),
-        // Only a host whose nodes were started for the run has their disk.
+        // `disk` is set only if the nodes were started on this host. Otherwise the kernel and the cores are only those
+        // of the generator, and the line says so.
         if host.disk.is_none() {
             "generator's "
         } else {
@@ -54,7 +55,7 @@ fn core_count(host: &Host) -> String {
     format!("{} {noun}", host.cores)
 }
 
-/// The latency of disk and network without Margay.
+/// Formats the *floor*: the latency of the disk and the network without Margay.
 pub(crate) fn floor(floor: FloorSummary) -> String {
     let line = format!(
         "floor   4 KiB O_DSYNC write p50 {} p99 {}   loopback round trip p50 {}",
@@ -66,7 +67,7 @@ pub(crate) fn floor(floor: FloorSummary) -> String {
     format!("{line:<REMARK_COLUMN$} => a replicated write takes about {least} here")
 }
 
-/// A warning if servers and generator share the machine.
+/// Formats the warning that the servers and the generator share one host.
 pub(crate) fn note(host: &Host) -> String {
     format!(
         "note    servers and generator share {}: this run shows that Margay works, not how fast it is \
@@ -75,7 +76,7 @@ pub(crate) fn note(host: &Host) -> String {
     )
 }
 
-/// The table of operations, below an empty line.
+/// Formats the table of results, with a row for each kind of operation. The text begins with an empty line.
 pub(crate) fn table(report: &Report) -> String {
     let mut lines = vec![
         String::new(),
@@ -103,7 +104,8 @@ pub(crate) fn table(report: &Report) -> String {
     lines.join("\n")
 }
 
-/// The scheduled rate of one kind of operation, per second. `share` is its share of all operations.
+/// Formats the scheduled rate per second of one kind of operation, which is `share` times the total rate. Returns
+/// "closed" for a closed loop, which has no schedule.
 fn offered(shape: &WorkloadShape, share: f64) -> String {
     match shape.rate_per_s {
         Some(rate) => count(rounded(rate as f64 * share)),
@@ -127,7 +129,7 @@ fn cells(operation: Operation, offered: String) -> [String; 8] {
     ]
 }
 
-/// Shown in a cell without a value.
+/// The text of a cell that has no value.
 const NOTHING: &str = "-";
 
 fn row(name: &str, cells: [String; 8]) -> String {
@@ -138,7 +140,8 @@ fn row(name: &str, cells: [String; 8]) -> String {
     line
 }
 
-/// Warnings: unanswered operations, and limits of the generator itself. Empty if all is well.
+/// Returns the warning lines of a report, for example about unanswered operations, an overloaded generator or an
+/// incomplete run. The list is empty if there is nothing to warn about.
 pub(crate) fn remarks(report: &Report) -> Vec<String> {
     let mut remarks = Vec::new();
     let operations = [report.operations.write, report.operations.read];
@@ -173,7 +176,7 @@ pub(crate) fn remarks(report: &Report) -> Vec<String> {
     remarks
 }
 
-/// How well the generator kept its schedule, and whether the result is valid.
+/// Formats how well the generator kept its schedule, and whether that makes the result invalid.
 pub(crate) fn generator(generator: &GeneratorReport, shape: &WorkloadShape) -> String {
     let verdict = if generator.valid {
         "valid"
@@ -199,7 +202,8 @@ pub(crate) fn generator(generator: &GeneratorReport, shape: &WorkloadShape) -> S
     )
 }
 
-/// How much of the machine the generator and all programs together used; `None` if the kernel does not tell.
+/// Formats the processor usage of the generator's threads and of the whole host. Returns `None` if the kernel does not
+/// report the host's usage.
 pub(crate) fn cores(report: &Report) -> Option<String> {
     let threads: Vec<String> = report
         .client_threads_busy
@@ -215,7 +219,7 @@ pub(crate) fn cores(report: &Report) -> Option<String> {
     ))
 }
 
-/// The stages of a write, and what bears on the largest.
+/// Formats the mean time that a write spent in each stage at the leader, with tuning advice for the longest stage.
 pub(crate) fn write_time(write: &WriteTime) -> String {
     let stages = write
         .stages()
@@ -227,7 +231,7 @@ pub(crate) fn write_time(write: &WriteTime) -> String {
     )
 }
 
-/// A run in one line.
+/// Formats the throughput and the main latency percentiles of a run in one line.
 pub(crate) fn brief(report: &Report) -> String {
     let cell = |it: Metric| {
         format!(
@@ -239,7 +243,7 @@ pub(crate) fn brief(report: &Report) -> String {
     Metric::MAIN.map(cell).join(" ").trim_end().to_owned()
 }
 
-/// Formats the value of a figure.
+/// Formats the value of a metric, or of the servers' cost per operation.
 pub(crate) fn figure(figure: Figure, number: f64) -> String {
     match figure {
         Figure::Of(metric) => value(metric, Some(number)),
@@ -248,7 +252,7 @@ pub(crate) fn figure(figure: Figure, number: f64) -> String {
     }
 }
 
-/// Formats a share.
+/// Formats a fraction as a percentage.
 pub(crate) fn percent(share: f64) -> String {
     format!("{:.0} %", share * 100.0)
 }
@@ -262,7 +266,7 @@ pub(crate) fn value(metric: Metric, value: Option<f64>) -> String {
     }
 }
 
-/// The line of progress for a second that has just ended.
+/// Formats the progress line for the second that has just ended.
 pub(crate) fn progress(second: SecondSummary, errors: u64) -> String {
     let longest = second.longest;
     let p99 = longest.map_or(NOTHING.to_owned(), |longest| time(longest.p99_us));
@@ -274,7 +278,7 @@ pub(crate) fn progress(second: SecondSummary, errors: u64) -> String {
     )
 }
 
-/// The result of the check.
+/// Formats the result of a correctness check that passed.
 pub(crate) fn checked(check: &CheckReport) -> String {
     let digits = check.effect_chain.get(..CHAIN_DIGITS);
     let (commands, items) = (count(check.commands), check.items.map(count));
@@ -291,7 +295,7 @@ pub(crate) fn checked(check: &CheckReport) -> String {
     )
 }
 
-/// Whether writes are known to be durable, and where the report is.
+/// Formats the last line of the output: whether writes are known to be durable, and where the report was saved.
 pub(crate) fn durable(report: &Report, directory: Option<&Path>) -> String {
     let unknown = Disk::default();
     let disk = report.host.disk.as_ref().unwrap_or(&unknown);
@@ -333,7 +337,7 @@ fn files(report: &Report) -> String {
     files.join(" ")
 }
 
-/// Formats a time, in the unit that needs the fewest digits.
+/// Formats a time given in microseconds as microseconds, milliseconds or seconds, depending on its size.
 pub(crate) fn time(us: f64) -> String {
     if us < 1_000.0 {
         format!("{us:.0} us")

@@ -1,4 +1,5 @@
-//! Reads the reports of earlier runs back. Keys that older versions did not write may be missing.
+//! Reads the saved reports (`run.json`) of earlier runs, for comparisons and report pages. Keys that older versions of
+//! the generator did not write may be missing.
 
 use crate::failure::{Exit, Failure};
 use crate::host::facts::Host;
@@ -17,10 +18,11 @@ use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// How far below a directory runs are looked for: a pair has its sides, and they have their rounds.
+/// How many levels of subdirectories are searched for runs. An A/B comparison needs two: a directory for each side,
+/// which contains a directory for each round.
 const DEPTH_MAX: usize = 2;
 
-/// What comparisons and pages need of a `run.json`.
+/// The parts of a `run.json` that comparisons and report pages need.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct SavedRun {
     #[serde(skip)]
@@ -55,12 +57,12 @@ pub(crate) struct SavedRun {
 }
 
 impl SavedRun {
-    /// A run as it would be read back, without its directory.
+    /// Converts a report as if it had been saved and read back. `directory` is left empty.
     pub(crate) fn of(report: &Report) -> Self {
         serde_json::from_str(&report.json()).expect("a report can be read back")
     }
 
-    /// The run in this directory, or else those below it, in the order of their names. There is at least one.
+    /// Reads the run in `directory`, or else the runs in its subdirectories, ordered by name. Fails if there is no run.
     pub(crate) fn all_in(directory: &Path) -> Result<Vec<Self>, Failure> {
         let runs = Self::find(directory, DEPTH_MAX)?;
         if runs.is_empty() {
@@ -70,7 +72,10 @@ impl SavedRun {
         Ok(runs)
     }
 
-    /// A directory beside these runs that has none. A run makes its directory first, so one that failed leaves it so.
+    /// Returns a directory that contains none of `runs`, and lies directly in `top` or next to one of the runs below
+    /// `top`. Hidden directories are ignored.
+    ///
+    /// Such a directory indicates a failed run, because a run creates its directory first and writes its report last.
     pub(crate) fn missing_beside(runs: &[Self], top: &Path) -> Option<PathBuf> {
         let parents = runs.iter().filter(|run| run.directory != top);
         let parents = parents
@@ -86,15 +91,17 @@ impl SavedRun {
             .min()
     }
 
-    /// What was measured, key by key: the cluster and the load.
+    /// Returns the keys of the report that describe the cluster and the load.
     pub(crate) fn settings(&self) -> Map<String, Value> {
         let mut settings = self.cluster.clone();
         settings.extend(self.workload.clone());
         settings
     }
 
-    /// What must be equal in runs that are compared. Whether a flush was seen is not among it: the probe goes by times,
-    /// so a noisy disk is `proven` in one run and `unproven` in the next.
+    /// Returns the keys that must be equal in runs that are compared: `settings`, and whether the log was durable.
+    ///
+    /// `durable` is reduced to "yes" or "no". The server's probe for disk flushes relies on timing, so a noisy disk can
+    /// be `proven` in one run and `unproven` in the next.
     pub(crate) fn conditions(&self) -> Map<String, Value> {
         let mut conditions = self.settings();
         let durable = self.durable.as_deref();
@@ -103,7 +110,8 @@ impl SavedRun {
         conditions
     }
 
-    /// All that is known of how the run came about, by name.
+    /// Returns the recorded setup of the run as names and values: the server, its settings, the host, and the
+    /// `conditions`.
     pub(crate) fn facts(&self) -> BTreeMap<String, String> {
         let (host, mut facts) = (&self.host, self.node_settings.clone());
         let known = [
@@ -130,7 +138,8 @@ impl SavedRun {
         facts
     }
 
-    /// A figure of one kind of operation, or of all. `None` if it is missing or 0, and so has no ratio.
+    /// Returns the value of `figure` for one kind of operation ("write" or "read"), or for all operations if `kind` is
+    /// `None`. Returns `None` if the value is missing or 0, because no ratio can be formed with it.
     pub(crate) fn figure(&self, figure: Figure, kind: Option<&str>) -> Option<f64> {
         let alone = self
             .operations
@@ -145,7 +154,7 @@ impl SavedRun {
         found.filter(|it| *it > 0.0)
     }
 
-    /// The offered rate; `None` in a closed loop.
+    /// Returns the scheduled operations per second, or `None` for a closed loop (a run without `--rate`).
     pub(crate) fn rate_per_s(&self) -> Option<u64> {
         self.workload.get("rate_per_s")?.as_u64()
     }
@@ -156,13 +165,14 @@ impl SavedRun {
             && self.verdict.as_ref().is_none_or(|it| it.valid)
     }
 
-    /// The verdict in words.
+    /// Returns the text of the run's verdict. For an older report without a verdict, returns "-" or "INVALID".
     pub(crate) fn verdict_text(&self) -> &str {
         let older = if self.is_valid() { "-" } else { "INVALID" };
         self.verdict.as_ref().map_or(older, |it| &it.text)
     }
 
-    /// All latencies in nanoseconds, for each kind of operation that the run had.
+    /// Reads the run's latency logs, and returns a histogram in nanoseconds for each kind of operation that the run
+    /// had.
     pub(crate) fn latencies(&self) -> Result<Vec<(&'static str, Histogram<u64>)>, Failure> {
         let kinds = [
             self.operations.write.map(|_| "write"),
@@ -204,7 +214,7 @@ impl SavedRun {
     }
 }
 
-/// A key by which `c16` comes before `c128`.
+/// Returns a sort key that compares runs of digits as numbers, so that `c16` comes before `c128`.
 fn natural_sort_key(name: &str) -> Vec<(usize, Vec<u8>)> {
     let parts = name
         .as_bytes()
@@ -219,7 +229,7 @@ fn natural_sort_key(name: &str) -> Vec<(usize, Vec<u8>)> {
     parts.map(|it| (width(it), it.to_vec())).collect()
 }
 
-/// Reads a file with one object.
+/// Reads a file that contains one JSON object.
 pub(crate) fn read_json<Object: DeserializeOwned>(path: &Path) -> Result<Object, Failure> {
     let bytes = fs::read(path).map_err(|error| unreadable(path, error))?;
     serde_json::from_slice(&bytes).map_err(|error| unreadable(path, error))

@@ -1,4 +1,8 @@
-//! Says in words whether the generator or its host limited a run, and which limits of the user it missed.
+//! Evaluates a finished run: whether the measurement is valid, whether the generator or its host limited it, and which
+//! of the user's limits it missed.
+//!
+//! An overloaded generator produces numbers that look like those of a slow cluster. The verdict therefore considers the
+//! generator's own processor usage, stalls and lateness.
 
 use crate::failure::{Exit, Failure};
 use crate::latency::lateness::LATENESS_SHARE_MAX;
@@ -7,13 +11,15 @@ use crate::reports::report::{BUSY_MAX, ETCD, Operations, Report, Verdict};
 use crate::reports::report_text::{count, percent, time, value};
 use crate::servers::build;
 
-/// A hypervisor that takes more of the time than this can decide the 99th percentile.
+/// The highest acceptable fraction of time stolen by the hypervisor. More than this can determine the 99th percentile
+/// of the latencies.
 const STOLEN_MAX: f64 = 0.01;
 
-/// A thread that waits for a core more of the time than this has none of its own.
+/// The highest acceptable fraction of time that a generator thread waits for a core. A thread that waits longer does
+/// not have a core to itself.
 const WAITING_MAX: f64 = 0.1;
 
-/// The verdict on a run. `validity` is what decides its exit code.
+/// Returns the verdict on a run. `validity` is the result of `require_valid`, which also determines the exit code.
 pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
     let (generator, host) = (generator_limits(report), host_limits(report));
     let (limited_by_generator, limited_by_host) = (!generator.is_empty(), !host.is_empty());
@@ -58,11 +64,11 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
     }
 }
 
-/// Fails if the measurement is invalid, so that scripts do not take it for the speed of the cluster. The report is
-/// printed in any case.
+/// Fails if the measurement is invalid, so that scripts do not mistake it for the speed of the cluster. The report is
+/// printed regardless.
 pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
     let mut kinds = report.operations.kinds();
-    // Calls to etcd's API are not sent again, so a quick refusal would pass for speed.
+    // Failed calls to etcd's API are not retried, so a server that rejects calls quickly would appear to be fast.
     if report.cluster.machine == ETCD && kinds.any(|it| it.errors > it.count) {
         return Err(
             Failure::new(Exit::Invalid, "the run is invalid: most operations failed")
@@ -108,7 +114,8 @@ pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
             .with("suspended for", format!("{stalled_s:.1} s"))
             .remedy("give it a core of its own, and a --warmup for its first burst"));
     }
-    // A cluster that was started for the run only shows that it works, not how fast it is.
+    // A busy generator is tolerated if the cluster was started for the run. Such a cluster shares the generator's host,
+    // so the run only shows that Margay works, not how fast it is.
     if report.is_limited_by_generator() && !report.cluster.spawned {
         let title =
             "the run is invalid: the generator was busy all the time, so it measured its own limit";
@@ -124,7 +131,8 @@ fn busy_text(report: &Report) -> String {
     format!("{:.0} % of the time", busy * 100.0)
 }
 
-/// The conditions that are true, each with what was measured. A latency that was never measured passes no limit.
+/// Returns a description, with the measured value, of each condition that is true and thus marks a missed limit. A
+/// condition on a latency that was never measured also counts as missed.
 pub(crate) fn missed(conditions: &[Condition], operations: &Operations) -> Vec<String> {
     let describe = |condition: &Condition| {
         let found = operations.value(condition.metric);

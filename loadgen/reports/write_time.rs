@@ -1,13 +1,14 @@
-//! Where the time of a write went at its leader, and which setting bears on that.
+//! Splits the mean latency of a write at its leader into stages, and suggests which server setting could shorten the
+//! longest stage.
 
 use margay_wire::admin::CommandTimes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The settings that hold a write back on purpose.
+/// The server settings that delay disk writes on purpose.
 const PACING: [&str; 3] = ["disk.iops", "disk.bandwidth", "log.write_interval_us"];
 
-/// Means over a sample of the commands of the measured time. [`CommandTimes`] defines the stages.
+/// The mean time of each stage, over a sample of the commands in the measurement. [`CommandTimes`] defines the stages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WriteTime {
     commands: u64,
@@ -16,12 +17,12 @@ pub(crate) struct WriteTime {
     disk_us: f64,
     quorum_us: f64,
     apply_us: f64,
-    /// Names the largest stage, and its setting.
+    /// A line for the user that names the longest stage and the settings that affect it.
     pub(crate) advice: String,
 }
 
 impl WriteTime {
-    /// `None` if the sample is empty.
+    /// Computes the means from the sums in `times`. Returns `None` if the sample is empty.
     pub(crate) fn new(times: CommandTimes, settings: &BTreeMap<String, String>) -> Option<Self> {
         let mean_us = |sum_ns: u64| sum_ns as f64 / 1e3 / times.commands as f64;
         (times.commands > 0).then(|| Self {
@@ -35,7 +36,7 @@ impl WriteTime {
         })
     }
 
-    /// Each stage, with its microseconds.
+    /// Returns the name and the mean time of each stage, in microseconds.
     pub(crate) const fn stages(&self) -> [(&'static str, f64); 4] {
         [
             ("batch", self.batch_us),

@@ -1,18 +1,20 @@
-//! Which programs of a run are unoptimised builds. They work, and their speed says nothing.
+//! Detects whether the server or the generator is an unoptimised build. Such a build works, but its speed is
+//! meaningless, so the report must warn about it.
 
-/// Does a server with this version say that it is not optimised?
+/// Returns whether a server's version string marks it as an unoptimised build.
 pub(crate) fn is_unoptimised(version: &str) -> bool {
     version.contains("+unoptimised")
 }
 
-/// The unoptimised programs of a run against a server with this version.
+/// Returns the names of the unoptimised programs: "margay" if the server's `version` says so, and "loadgen" if this
+/// program was built with debug assertions.
 pub(crate) fn unoptimised(version: &str) -> Vec<&'static str> {
     let server = is_unoptimised(version).then_some("margay");
     let generator = cfg!(debug_assertions).then_some("loadgen");
     server.into_iter().chain(generator).collect()
 }
 
-/// Says why a run with these programs is no measurement. `None` if there are none.
+/// Returns a warning that the named programs are not optimised, or `None` if `programs` is empty.
 pub(crate) fn warning(programs: &[&str]) -> Option<String> {
     let verb = if programs.len() > 1 { "are" } else { "is" };
     let names = programs.join(" and ");

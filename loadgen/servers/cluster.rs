@@ -1,9 +1,9 @@
-//! The cluster under load. It is started for the run, or joined by its endpoints. This module also waits until it is
-//! ready.
+//! Starts a cluster for the run, or connects to an existing cluster, and waits until it is ready for load.
 //!
-//! A cluster is ready when every group of the keyspace has a leader, as the leader's own node reports. Nodes that were
-//! started for the run must also have filled their spare segments, so that this work does not disturb the measurement.
-//! A node writes while it fills segments, and stops when it is done.
+//! A cluster is ready when every Raft group of the target keyspace has a leader, according to the leader's own node.
+//! Nodes that were started for the run must also have filled their *spare segments*, which are preallocated log files
+//! that a node fills with zeros in the background. Those writes would disturb the measurement, so the generator waits
+//! until the nodes have stopped writing.
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -24,27 +24,29 @@ use std::time::Duration;
 /// The name of a cluster that is started for one run.
 const CLUSTER_NAME: &str = "loadgen";
 
-/// Most groups in one answer of a node.
+/// The maximum number of groups in one page of a node's status response.
 const PAGE_GROUPS: u32 = 1_024;
 
-/// How long one request to the cluster may take.
+/// The timeout for one request to the cluster.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for a question beside the load. A node that is down must not hold the measurement up.
+/// A shorter timeout, mainly for requests that are sent while the load runs. A node that is down must not delay the
+/// measurement.
 const QUICK_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pause between two checks whether something is ready.
+/// The pause between two polls for readiness.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How many checks the cluster has to become ready: half a minute.
+/// The number of polls after which the groups must have leaders: about half a minute.
 const POLLS_MAX: usize = 600;
-/// The same for the spare segments. With some profiles three nodes fill gigabytes, which takes a shared disk minutes.
+/// The number of polls after which the spare segments must be filled. With some profiles, three nodes fill gigabytes,
+/// which takes minutes on a shared disk.
 const FILLING_POLLS_MAX: usize = 8 * POLLS_MAX;
 
-/// A node that wrote less than this since the last check is not filling segments.
+/// A poll finds the nodes quiet if together they wrote fewer bytes than this since the previous poll.
 const QUIET_BYTES: u64 = 64 << 10;
 
-/// How many checks in a row must find no such writes: half a second.
+/// The number of consecutive polls that must stay below `QUIET_BYTES`: half a second.
 const QUIET_POLLS: usize = 10;
 
 /// The cluster that the run drives.
@@ -53,7 +55,7 @@ pub(crate) struct Cluster {
     endpoints: Vec<String>,
     processes: Option<Processes>,
     map: Map,
-    /// Where each node of the map answers from here.
+    /// The address at which the generator can reach each node of `map`.
     addresses: BTreeMap<NodeId, String>,
     keyspace: String,
     machine: &'static str,
@@ -63,15 +65,18 @@ pub(crate) struct Cluster {
 /// What the nodes report about themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NodeFacts {
-    /// The version of their binary, with the commit if it is known.
+    /// The version of the server binary, with the commit if it is known.
     pub(crate) version: String,
     /// The highest number of shards on one node.
     pub(crate) shards: usize,
-    /// `proven`, `reported`, `unproven` or `no`: the weakest answer of any shard. `None` if no node answered.
+    /// The weakest durability that any shard reports: `proven`, `told`, `unproven` or `no`. `told` means that the
+    /// device claims a write-through cache. `None` if no node answered.
     pub(crate) durable: Option<&'static str>,
-    /// Their I/O drivers, each once, with the reason if it is not io_uring. `None` if no node tells.
+    /// The distinct I/O drivers of the nodes. A driver other than io_uring comes with the reason why it is used. `None`
+    /// if no node reports its driver.
     pub(crate) driver: Option<String>,
-    /// Their settings that bear on speed. Where nodes differ, each value is named once.
+    /// The nodes' settings that affect performance. If the nodes differ in a setting, its distinct values are joined
+    /// with "and".
     pub(crate) settings: BTreeMap<String, String>,
 }
 
@@ -93,12 +98,14 @@ impl Cluster {
         Self::with_keyspace(endpoints, Some(processes), options, stop)
     }
 
-    /// Gives started nodes the settings of these options, and waits until they are ready again.
+    /// Restarts the nodes that were started for the run with the settings of `options`, and waits until they are ready
+    /// again.
     pub(crate) fn restart(&mut self, options: &Run, stop: &StopFlag) -> Result<(), Failure> {
         self.processes
             .iter_mut()
             .try_for_each(|it| it.restart(&options.nodes))?;
-        // Only short questions, because a recovery may outlast the time of `stop`.
+        // Poll with short requests and check `stop` in between, because the nodes' recovery may take longer than the
+        // deadline of `stop` allows.
         let is_led =
             |leaders: BTreeMap<_, _>| self.groups.iter().all(|it| leaders.contains_key(it));
         while operator::map(&self.endpoints, QUICK_REQUEST_TIMEOUT).is_err()
@@ -110,7 +117,7 @@ impl Cluster {
         self.wait_for_quiet(stop)
     }
 
-    /// Joins a cluster that is running.
+    /// Connects to a running cluster at `--endpoints`, and creates the keyspace if it does not exist.
     pub(crate) fn join(options: &Run, stop: &StopFlag) -> Result<Self, Failure> {
         options.tls.apply()?;
         let expected = options.cluster_name();
@@ -129,7 +136,8 @@ impl Cluster {
         Self::with_keyspace(endpoints, None, options, stop)
     }
 
-    /// Follows the nodes and replicas that have moved during the load. `newest` is the last map of its clients.
+    /// Updates the cluster map and the endpoints, because nodes and replicas may have moved during the load. `newest`
+    /// is the latest map that the load's clients have seen.
     pub(crate) fn refresh_map(&mut self, newest: &Map) {
         if newest.version > self.map.version {
             self.take_map(newest.clone());
@@ -175,37 +183,38 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The addresses that clients connect to first.
+    /// Returns the addresses that clients connect to first.
     pub(crate) fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
 
-    /// The machine of the keyspace.
+    /// Returns the name of the keyspace's state machine.
     pub(crate) const fn machine(&self) -> &'static str {
         self.machine
     }
 
-    /// The groups of the keyspace that the run uses.
+    /// Returns the groups of the keyspace that the run uses.
     pub(crate) fn groups(&self) -> &[GroupId] {
         &self.groups
     }
 
-    /// The nodes of the cluster, and the members of its groups.
+    /// Returns the cluster map, which lists the nodes and the members of each group.
     pub(crate) const fn map(&self) -> &Map {
         &self.map
     }
 
-    /// The processes of the nodes, if they were started for this run.
+    /// Returns the processes of the nodes, if they were started for this run.
     pub(crate) const fn processes(&self) -> Option<&Processes> {
         self.processes.as_ref()
     }
 
-    /// The same, to harm them.
+    /// Returns the processes of the nodes mutably, for injecting faults.
     pub(crate) const fn processes_mut(&mut self) -> Option<&mut Processes> {
         self.processes.as_mut()
     }
 
-    /// How many groups of the keyspace the node at this address leads; `None` if it does not answer.
+    /// Returns how many groups of the keyspace the node at `address` leads, or `None` if the node is unknown or does
+    /// not answer.
     pub(crate) fn led_count(&self, address: &str) -> Option<usize> {
         let node = self.map.nodes.iter().find(|node| node.address == address)?;
         let groups = status_of(&node.address)?.groups.into_iter();
@@ -213,7 +222,7 @@ impl Cluster {
         Some(led.filter(|it| self.groups.contains(&it.group)).count())
     }
 
-    /// The nodes that are members of a group, with their addresses.
+    /// Returns the nodes that are members of `group`, with their addresses.
     pub(crate) fn members(&self, group: GroupId) -> Vec<(NodeId, String)> {
         let members = self.map.group(group).map(|group| group.members.as_slice());
         let with_address = |node: &NodeId| Some((*node, self.addresses.get(node)?.clone()));
@@ -224,7 +233,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Collects the facts of the nodes that answer.
+    /// Asks all nodes for their version, settings and durability. Nodes that do not answer are left out.
     pub(crate) fn node_facts(&self) -> NodeFacts {
         let statuses: Vec<Status> = self
             .addresses
@@ -233,7 +242,7 @@ impl Cluster {
             .collect();
         let own_version = self.processes.as_ref().and_then(Processes::version);
         let versions = statuses.iter().map(|status| &status.version);
-        // One unoptimised node is enough to spoil a measurement.
+        // Prefer the version of an unoptimised node, because one such node is enough to spoil a measurement.
         let reported = versions
             .min_by_key(|it| !build::is_unoptimised(it))
             .cloned();
@@ -273,7 +282,8 @@ impl Cluster {
         }
     }
 
-    /// Where the time of commands has gone so far, at each node that tells.
+    /// Returns, for each node that reports it, the cumulative time that sampled commands have spent in each stage of a
+    /// write.
     pub(crate) fn command_times(&self) -> BTreeMap<NodeId, CommandTimes> {
         self.tuning(QUICK_REQUEST_TIMEOUT)
             .map(|(node, it)| (node, it.times))
@@ -307,7 +317,7 @@ impl Cluster {
             .remedy("margay status   shows what is wrong"))
     }
 
-    /// The groups that have a leader, as the leaders' own nodes report.
+    /// Returns the leader of each group that has one, according to the leader's own node.
     pub(crate) fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
         let mut leaders = BTreeMap::new();
         for (node, address) in &self.addresses {
@@ -353,20 +363,21 @@ impl Cluster {
         .with("written", format!("{written} bytes")))
     }
 
-    /// Fails if a node that was started for the run has ended by itself.
+    /// Fails if a node that was started for the run has exited unexpectedly.
     pub(crate) fn check_alive(&self) -> Result<(), Failure> {
         self.processes
             .as_ref()
             .map_or(Ok(()), Processes::check_alive)
     }
 
-    /// The directory with the data of the nodes, if they were started for this run.
+    /// Returns the directory with the data of the nodes, if they were started for this run.
     pub(crate) fn directory(&self) -> Option<&Path> {
         self.processes.as_ref().map(Processes::directory)
     }
 }
 
-/// The groups of the keyspace. Creates the keyspace if it does not exist.
+/// Returns the groups of the keyspace, and creates the keyspace if it does not exist. Fails if an existing keyspace
+/// runs a different state machine.
 fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
     let what = "find the keyspace";
     let list = operator::keyspace_list(endpoints, REQUEST_TIMEOUT * 4)
@@ -392,7 +403,8 @@ fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
 
 fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
     let deadline = Deadline::after(REQUEST_TIMEOUT);
-    // As `keyspace create` does. If a node does not say, the first version is one that all have.
+    // Choose the version of the state machine as `margay keyspace create` does. If a node does not answer, fall back to
+    // version 1, which every node supports.
     let version = operator::try_version_of_all(endpoints, options.target.machine(), deadline);
     let request = KeyspaceCreate {
         name: options.target.keyspace().to_owned(),
@@ -402,7 +414,7 @@ fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
         groups: options.groups(),
         replicas: 0,
     };
-    // New nodes fill their spare segments meanwhile, so this may wait for the disk.
+    // New nodes are still filling their spare segments, so this request may have to wait for the disk.
     match operator::keyspace_create(endpoints, &request, REQUEST_TIMEOUT * 4) {
         Ok(KeyspaceCreated::Created(made) | KeyspaceCreated::Existed(made)) => Ok(made.groups),
         Ok(KeyspaceCreated::Refused(refusal)) => {
@@ -436,7 +448,7 @@ fn fetch_map(endpoints: &[String]) -> Result<Map, Failure> {
         .map_err(|error| Failure::of_operator("reach the cluster", &error))
 }
 
-/// The whole state of a node; `None` if it does not answer.
+/// Fetches all pages of a node's status. Returns `None` if the node does not answer.
 fn status_of(address: &str) -> Option<Status> {
     let mut status = page(address, GroupId::SYSTEM).ok()?;
     while let Some(from_group) = status.more_from {
@@ -456,7 +468,7 @@ fn page(address: &str, from_group: GroupId) -> Result<Status, OperatorError> {
     operator::status(address, &request, REQUEST_TIMEOUT)
 }
 
-/// The weakest durability that any shard of any node reports; `None` if no node answered.
+/// Returns the weakest durability that any shard of any node reports, or `None` if no node answered.
 fn durable(statuses: &[Status]) -> Option<&'static str> {
     let shards = statuses.iter().flat_map(|status| &status.shards);
     let rank = shards.map(|shard| match shard.durability {
@@ -469,7 +481,7 @@ fn durable(statuses: &[Status]) -> Option<&'static str> {
         .map(|least| ["no", "unproven", "told", "proven"][least])
 }
 
-/// Prints the line of this stage.
+/// Prints a summary of the cluster, and how long it took to become ready.
 pub(crate) fn print_ready(console: Console, cluster: &Cluster, facts: &NodeFacts, took: Duration) {
     let nodes = cluster.map.nodes.len();
     let verb = if cluster.processes.is_some() {

@@ -1,6 +1,6 @@
-//! Carries out the faults of a run on the nodes that were started for it.
+//! Injects the faults of `--fault`, by killing or pausing nodes that were started for the run.
 //!
-//! Every node is brought back by the end of the measured time, so that the check can compare all replicas.
+//! Every node is restarted or resumed by the end of the measurement, so that the final check can compare all replicas.
 
 use crate::failure::{Exit, Failure};
 use crate::plan::fault::{Fault, FaultKind, Victim};
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const ONLY_SPAWNED_NODES: &str = "the options allow faults only for started nodes";
 
-/// The faults of one run. All times count from the start of the measured time.
+/// Injects and ends the faults of one run. All times count from the start of the measurement, after the warm-up.
 #[derive(Debug)]
 pub(crate) struct FaultInjector {
     planned: VecDeque<Fault>,
@@ -22,24 +22,24 @@ pub(crate) struct FaultInjector {
     injected: Vec<InjectedFault>,
 }
 
-/// A node that is killed or paused.
+/// A fault in progress, whose node is currently killed or paused.
 #[derive(Debug)]
 struct ActiveFault {
     node: usize,
     kind: FaultKind,
     until: Duration,
-    /// Its place among the faults that were inflicted.
+    /// The index of this fault in `FaultInjector::injected`.
     number: usize,
 }
 
-/// A fault as it happened, for the report.
+/// A fault with its actual times and node, for the report.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct InjectedFault {
     pub(crate) action: String,
     pub(crate) at_s: f64,
     pub(crate) until_s: f64,
     pub(crate) node: String,
-    /// How many groups of the keyspace the node led.
+    /// How many groups of the keyspace the node led just before the fault.
     pub(crate) led_count: usize,
 }
 
@@ -55,7 +55,8 @@ impl FaultInjector {
         }
     }
 
-    /// When there is something to do next. It is in the past while a fault waits for its victim.
+    /// Returns the next time at which a fault begins or ends. The time is in the past while a fault is overdue because
+    /// no node has the required role.
     pub(crate) fn due(&self) -> Option<Duration> {
         let next = self.planned.front().map(|fault| fault.at);
         self.active
@@ -65,7 +66,11 @@ impl FaultInjector {
             .min()
     }
 
-    /// Does what is due. Asking the nodes for their roles takes time, so the clock is read again after it.
+    /// Ends the faults that have expired, and injects those that are due. Fails if no node is found for a fault before
+    /// the measurement ends.
+    ///
+    /// `now` is a function because asking the nodes for their roles takes time, so the clock must be read again
+    /// afterwards.
     pub(crate) fn on_time(
         &mut self,
         cluster: &mut Cluster,
@@ -91,7 +96,7 @@ impl FaultInjector {
                         "no running node was found in that role before the measured time ended",
                     ));
             }
-            // During an election there is no leader: the fault waits for one.
+            // No node may have the role yet, for example during an election. The fault is retried at the next call.
             let Some((led_count, node)) = victim else {
                 break;
             };
@@ -119,7 +124,8 @@ impl FaultInjector {
         Ok(())
     }
 
-    /// The faults as they happened in a run that ended after so many seconds, perhaps early.
+    /// Returns the injected faults of a run that ended after `end_s` seconds. If the run ended early, faults that were
+    /// still in progress are reported as ending then.
     pub(crate) fn injected_until(mut self, end_s: f64) -> Vec<InjectedFault> {
         for active in &self.active {
             let fault = &mut self.injected[active.number];
@@ -128,7 +134,9 @@ impl FaultInjector {
         self.injected
     }
 
-    /// How many groups the victim leads, and which node it is. A paused node is not asked: it would never answer.
+    /// Selects the node for a fault, and returns how many groups it leads and its index. Returns `None` if no running
+    /// node has the required role. Nodes with a fault in progress are not asked, because a paused node would never
+    /// answer.
     fn victim(&self, cluster: &Cluster, victim: Victim) -> Option<(usize, usize)> {
         let nodes = cluster
             .endpoints()

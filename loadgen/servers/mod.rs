@@ -1,4 +1,5 @@
-//! The cluster under load, which is started for the run or reached at given endpoints, and the resources that it uses.
+//! Manages the cluster under load, which is either started for the run or reached at given endpoints. Also injects
+//! faults and measures the resources that the nodes use.
 
 pub(crate) mod build;
 pub(crate) mod cluster;

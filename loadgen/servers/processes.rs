@@ -1,7 +1,8 @@
-//! The nodes of a cluster that is started for one run: real processes in one temporary directory.
+//! Runs the nodes of a cluster that is started for one run, as child processes with their data in one temporary
+//! directory.
 //!
-//! Nothing is left after the run, however it ends. Dropping this struct kills and reaps the processes, and removes the
-//! directory. If the generator itself is killed, the kernel ends the nodes.
+//! A run must leave nothing behind. Dropping `Processes` kills and reaps the processes, and removes the directory. If
+//! the generator itself is killed, the kernel terminates the nodes, and a later run removes the abandoned directory.
 
 use super::left_over::{own, remove_left_over};
 use super::port::Port;
@@ -21,18 +22,20 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// The first part of the names of temporary directories.
+/// The name prefix of a temporary directory below the system's directory for temporary files.
 const PREFIX: &str = "margay-";
-/// The same in a directory of the user, whose own folders may well begin with the name of the server.
+/// The name prefix of a temporary directory below a directory that the user chose. It differs from `PREFIX`, because
+/// the names of the user's own folders may begin with "margay-".
 const USER_DIRECTORY_PREFIX: &str = "loadgen-trial-";
 
-/// How many lines of a node's output are shown if it has ended.
+/// The number of lines of a node's output that are shown if the node has exited.
 const LINES_SHOWN: usize = 8;
 
-/// The nodes share this machine, so none is pinned unless `--set` says so. Each has one shard.
+/// The default setting that gives each node one shard, which is not pinned to a core because the nodes share this host.
+/// `--set` can override it.
 const CORES: &str = "--set=shards.cores=anywhere:1";
 
-/// The name in the certificate of the load.
+/// The identity in the generator's client certificate.
 const PRINCIPAL: &str = "loadgen";
 
 /// One node and its process.
@@ -49,18 +52,19 @@ struct Node {
 pub(crate) struct Processes {
     nodes: Vec<Node>,
     program: PathBuf,
-    /// The options that give the nodes their settings.
+    /// The command-line arguments that give the nodes their settings.
     settings: Vec<String>,
-    /// The variables that give the nodes and their commands TLS. Empty without it.
+    /// The environment variables that configure TLS for the nodes and for `margay` commands. Empty without TLS.
     variables: Vec<(&'static str, OsString)>,
-    // Removed after the processes have ended, because fields are dropped in this order.
+    // Fields are dropped in declaration order, so the directory is removed after the processes have exited.
     directory: TempDir,
-    /// Marks the directory as in use while this process lives.
+    /// A locked file that marks the directory as in use, so that other runs do not remove it as abandoned.
     _owner: File,
 }
 
 impl Processes {
-    /// Makes a directory and chooses free ports. Fails if the server refuses the settings. Starts no node yet.
+    /// Creates the temporary directory and chooses free ports for `count` nodes, but starts no node yet. Fails if the
+    /// server rejects the settings.
     pub(crate) fn prepare(
         count: u16,
         server: Option<&Path>,
@@ -110,7 +114,7 @@ impl Processes {
         Ok(processes)
     }
 
-    /// Runs `margay check` with the settings of the nodes, on their disk.
+    /// Runs `margay check` with the settings of the nodes, on their temporary directory.
     pub(crate) fn check(&self, arguments: &[&str]) -> Result<Output, Failure> {
         let mut command = server_command(&self.program, &self.variables);
         command.arg("check").args(arguments).args(&self.settings);
@@ -118,24 +122,25 @@ impl Processes {
         output.map_err(|error| Failure::of_path("run this server", &self.program, &error))
     }
 
-    /// The program that the nodes run.
+    /// Returns the path of the server program.
     pub(crate) fn program(&self) -> &Path {
         &self.program
     }
 
-    /// The directory with the data of all nodes.
+    /// Returns the directory with the data of all nodes.
     pub(crate) fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// The addresses of the nodes.
+    /// Returns the listen addresses of the nodes.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let address = |node: &Node| format!("127.0.0.1:{}", node.port.number());
         self.nodes.iter().map(address).collect()
     }
 
-    /// Makes certificates, and lets the nodes require them. The load has a granted role, so its requests are checked
-    /// as those of any program are.
+    /// Creates certificates, and configures the nodes to require them. The generator gets an ordinary client
+    /// certificate, to which `bootstrap` grants a role. Its requests thus pass the same access checks as those of any
+    /// application.
     pub(crate) fn enable_tls(&mut self, cluster: &str) -> Result<(), Failure> {
         let folder = self.directory.path().join("certs");
         for (action, more) in [
@@ -176,7 +181,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Starts a node that does not run, with the data that it has.
+    /// Starts the node with the index `at` on its existing data directory. The node must not be running.
     pub(crate) fn start_node(&mut self, at: usize) -> Result<(), Failure> {
         let program = self.program.clone();
         let node = &mut self.nodes[at];
@@ -199,7 +204,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Starts all nodes again, with their data and these settings.
+    /// Kills and restarts all nodes with the settings of `nodes`. They keep their data.
     pub(crate) fn restart(&mut self, nodes: &Nodes) -> Result<(), Failure> {
         self.settings = settings(nodes);
         (0..self.nodes.len()).try_for_each(|at| {
@@ -208,7 +213,7 @@ impl Processes {
         })
     }
 
-    /// Kills a node and waits until it is gone.
+    /// Kills a node and waits until its process has exited, by dropping its `Process`.
     pub(crate) fn kill_node(&mut self, at: usize) {
         self.nodes[at].process = None;
     }
@@ -221,7 +226,7 @@ impl Processes {
             .send(signal);
     }
 
-    /// Forms one cluster of all nodes.
+    /// Forms one cluster from all nodes. With TLS, also grants the admin role to the generator.
     pub(crate) fn bootstrap(&self, name: &str, timeout: Duration) -> Result<(), Failure> {
         let nodes = self.addresses().join(",");
         let timeout = format!("{}s", timeout.as_secs().max(1));
@@ -238,7 +243,7 @@ impl Processes {
         })
     }
 
-    /// The version that the server reports, such as `0.1.0 (4be1c02)`.
+    /// Returns the version that the server program prints, such as `0.1.0 (4be1c02)`.
     pub(crate) fn version(&self) -> Option<String> {
         let output = Command::new(&self.program).arg("--version").output().ok()?;
         let text = String::from_utf8(output.stdout).ok()?;
@@ -262,7 +267,7 @@ impl Processes {
             return Ok(());
         }
         let printed = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        // If a node has ended, its output explains the failure best.
+        // If a node has exited, its output is the best explanation of the failure.
         self.check_alive()?;
         let exit = match output.status.code() {
             Some(4) => Exit::NotReached,
@@ -276,7 +281,7 @@ impl Processes {
             .with("server", printed))
     }
 
-    /// Fails if a node has ended by itself.
+    /// Fails if a node has exited unexpectedly.
     pub(crate) fn check_alive(&self) -> Result<(), Failure> {
         for (node, name) in self.nodes.iter().zip(1..) {
             if let Some(process) = node.process.as_ref().filter(|it| it.ended().is_some()) {
@@ -287,20 +292,20 @@ impl Processes {
         Ok(())
     }
 
-    /// The processor time that all nodes have used so far.
+    /// Returns the total processor time that the nodes have used so far.
     pub(crate) fn cpu_time(&self) -> Option<Duration> {
         self.ids().map(|id| usage::cpu_time(&id)).sum()
     }
 
-    /// Highest resident memory of any node, in bytes.
+    /// Returns the peak resident memory of any node, in bytes.
     pub(crate) fn resident_bytes_max(&self) -> Option<u64> {
         self.ids()
             .filter_map(|id| usage::resident_bytes_max(&id))
             .max()
     }
 
-    /// How many bytes all nodes have written to disks so far. `None` if the kernel does not report it, or a node has
-    /// ended.
+    /// Returns how many bytes all nodes have written to disk so far. Returns `None` if the kernel does not report it,
+    /// or if a node has exited.
     pub(crate) fn written_bytes(&self) -> Option<u64> {
         self.ids().map(|id| usage::written_bytes(&id)).sum()
     }
@@ -316,7 +321,7 @@ impl Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
-        // All processes are killed before the first is waited for.
+        // Kill all processes first, so that they exit in parallel. Dropping the fields then waits for each.
         self.started().for_each(|it| it.send(Signal::KILL));
     }
 }
@@ -325,9 +330,10 @@ fn settings(nodes: &Nodes) -> Vec<String> {
     [vec![CORES.to_owned()], nodes.arguments()].concat()
 }
 
-/// A command that runs the server. The server ends with this process, even if this process is killed.
+/// Returns a `Command` for the server program. With `--parent`, the child is terminated when this process ends, even if
+/// this process is killed.
 ///
-/// The kernel ties the child to the *thread* that starts it, so start it on the main thread.
+/// The kernel ties the child to the *thread* that spawns it, so spawn the command on the main thread.
 fn server_command(program: &Path, variables: &[(&str, OsString)]) -> Command {
     let mut command = Command::new(program);
     for name in Choice::VARIABLES {
@@ -337,12 +343,14 @@ fn server_command(program: &Path, variables: &[(&str, OsString)]) -> Command {
         .envs(variables.iter().cloned())
         .arg("--parent")
         .arg(getpid().as_raw_nonzero().to_string())
-        // Ctrl-C is meant for the generator, which then ends its children in the right order.
+        // A separate process group keeps Ctrl-C from reaching the child. The generator handles the signal, and then
+        // ends its children in the right order.
         .process_group(0);
     command
 }
 
-/// The whole path of a server that the user named. A bare name would be looked up in PATH, and might find another.
+/// Returns the absolute path of a server program that the user named, and fails unless it is executable. A bare name
+/// would be looked up in `PATH`, which might find a different program.
 fn named_program(path: &Path) -> Result<PathBuf, Failure> {
     let find = || {
         let program = path.canonicalize()?;
@@ -371,7 +379,8 @@ fn server_program() -> Result<PathBuf, Failure> {
 /// The name of the server's program.
 const SERVER: &str = "margay";
 
-/// The remedy depends on whether the generator was built from source or installed.
+/// Returns the failure for a missing server program. The suggested remedy depends on whether the generator was built
+/// from source or installed.
 fn no_server(own: &Path) -> Failure {
     let title = "the server `margay` is neither beside loadgen nor in PATH";
     let failure = Failure::new(Exit::Configuration, title).with("loadgen", own.display());

@@ -1,28 +1,30 @@
-//! What processes have used, as `/proc` reports it: processor time, memory and written bytes.
+//! Reads the resource usage of processes and cores from `/proc`: processor time, memory and written bytes.
 
 use rustix::thread::{CpuSet, sched_getaffinity};
 use std::fs;
 use std::time::Duration;
 
-/// The unit of processor time in `/proc`, whatever tick the kernel uses.
+/// The number of time units per second in `/proc` (`USER_HZ`), which is independent of the kernel's internal tick rate.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// The fields with user and system time in `/proc/PID/stat`. They are counted from 0, after the name of the command.
+/// The position of the user time in `/proc/PID/stat`, counted from 0 after the command name. The system time follows
+/// it.
 const USER_FIELD: usize = 11;
 const SYSTEM_FIELD: usize = 12;
 
-/// The processor time of a process (user and system), by its id or `self`. `None` if the process has ended.
+/// Returns the processor time (user and system) of a process, given as a pid or `self`. Returns `None` if the process
+/// no longer exists.
 pub(crate) fn cpu_time(process: &str) -> Option<Duration> {
     parse_cpu_time(&fs::read_to_string(format!("/proc/{process}/stat")).ok()?)
 }
 
-/// Highest resident memory of a process, in bytes.
+/// Returns the peak resident memory of a process, in bytes.
 pub(crate) fn resident_bytes_max(process: &str) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     field(&status, "VmHWM:").map(|kib| kib * 1_024)
 }
 
-/// How many bytes a process has written to disks.
+/// Returns how many bytes a process has written to disk.
 pub(crate) fn written_bytes(process: &str) -> Option<u64> {
     field(
         &fs::read_to_string(format!("/proc/{process}/io")).ok()?,
@@ -30,7 +32,7 @@ pub(crate) fn written_bytes(process: &str) -> Option<u64> {
     )
 }
 
-/// How long a thread was ready to run, but had to wait for a core.
+/// Returns the total time for which a thread was runnable, but had to wait for a core.
 pub(crate) fn waiting_time(thread: &str) -> Option<Duration> {
     let text = fs::read_to_string(format!("/proc/{thread}/schedstat")).ok()?;
     text.split(' ')
@@ -40,7 +42,7 @@ pub(crate) fn waiting_time(thread: &str) -> Option<Duration> {
         .map(Duration::from_nanos)
 }
 
-/// How the cores that this process may use have spent their time, in ticks.
+/// The cumulative times, in ticks, of the cores that this process may run on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CoreTimes {
     busy: u64,
@@ -58,7 +60,8 @@ impl CoreTimes {
         }))
     }
 
-    /// The shares of the time since then that were busy, and stolen.
+    /// Returns the fractions of the time since `before` in which the cores were busy, and in which they were stolen by
+    /// the hypervisor. Returns `None` if no tick has passed.
     pub(crate) fn shares_since(self, before: Self) -> Option<(f64, f64)> {
         let all = self.all.checked_sub(before.all).filter(|all| *all > 0)?;
         let share = |now: u64, then| now.saturating_sub(then) as f64 / all as f64;
@@ -87,7 +90,8 @@ impl CoreTimes {
 }
 
 fn parse_cpu_time(stat: &str) -> Option<Duration> {
-    // The name of the command may contain spaces and brackets. After the last bracket, all fields are numbers.
+    // The command name is in parentheses, and may itself contain spaces and parentheses. So split at the last closing
+    // parenthesis.
     let (_, behind) = stat.rsplit_once(") ")?;
     let fields: Vec<&str> = behind.split_ascii_whitespace().collect();
     let ticks = |field: usize| fields.get(field)?.parse::<u64>().ok();

@@ -1,4 +1,7 @@
-//! The verb `loadgen compare`: whether one set of runs is better or worse than another, beyond their noise.
+//! The subcommand `loadgen compare`: decides whether a set of new runs is better or worse than a set of base runs.
+//!
+//! Runs differ by chance, so each metric is compared by the ratio of new to base, with a 95 % confidence interval. A
+//! metric counts as better or worse only if its interval excludes 1.
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -13,27 +16,28 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// An interval that includes 1 shows that both are the same only if it is no wider than this factor.
+/// An interval that includes 1 is reported as "same" if its ends differ by at most this factor, and otherwise as
+/// "unclear".
 const SAME_WIDTH_MAX: f64 = 1.1;
 
-/// The result. Like those of a run, its keys are an interface.
+/// The result of a comparison. Scripts rely on its JSON keys.
 #[derive(Debug, Serialize)]
 pub(crate) struct Comparison {
     schema: u32,
-    /// Whether the runs are the interleaved rounds of one pair.
+    /// Whether the two sets come from the same interleaved rounds, so that they are compared round by round.
     paired: bool,
     base_count: usize,
     new_count: usize,
-    /// How many of all runs the generator or its host limited.
+    /// The number of runs in both sets that were limited by the generator or its host.
     limited_count: usize,
-    /// What the runs say of their durability, each answer once.
+    /// The distinct values of `durable` in the runs' reports.
     durable: BTreeSet<String>,
-    /// The I/O drivers of each side.
+    /// The I/O drivers that the servers used in the base runs.
     base_drivers: BTreeSet<String>,
     new_drivers: BTreeSet<String>,
     /// Whether all runs are valid.
     valid: bool,
-    /// How many of all runs had an unoptimised program.
+    /// The number of runs in both sets in which the server or the generator was an unoptimised build.
     unoptimised_count: usize,
     metrics: Vec<Row>,
     differences: Vec<Difference>,
@@ -43,7 +47,7 @@ pub(crate) struct Comparison {
 struct Row {
     #[serde(skip)]
     metric: Figure,
-    /// With the kind of operation, if the runs have both.
+    /// The name of the metric. If the runs have both reads and writes, a latency is prefixed with "read" or "write".
     name: String,
     #[serde(flatten)]
     ratio: Ratio,
@@ -52,19 +56,20 @@ struct Row {
     limit: Option<LimitVerdict>,
 }
 
-/// Where an interval lies, seen from `--fail-below`.
+/// The position of a confidence interval relative to the limit of `--fail-below`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum LimitVerdict {
     Kept,
-    /// The interval includes the limit, and the ratio keeps it.
+    /// The interval includes the limit, and the estimated ratio meets the limit.
     Undecided,
-    /// The interval includes the limit, and the ratio misses it. One round that collapses looks like this.
+    /// The interval includes the limit, and the estimated ratio misses the limit. A single very bad round can cause
+    /// this.
     Doubtful,
     Missed,
 }
 
-/// Prints the comparison. Fails after that if a run is invalid, or the limit is missed.
+/// Prints the comparison. Then fails if a run is invalid, or if a ratio misses the limit of `--fail-below`.
 pub(crate) fn execute(options: &Compare) -> Result<(), Failure> {
     let (base, new) = (read_side(&options.base)?, read_side(&options.new)?);
     let comparison = Comparison::new(&base, &new, options)?;
@@ -93,7 +98,7 @@ pub(crate) fn execute(options: &Compare) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The table of a comparison; `None` if these directories cannot be compared.
+/// Returns the table of a comparison, or `None` if the two directories cannot be compared.
 pub(crate) fn table(options: &Compare) -> Option<String> {
     let (base, new) = (
         read_side(&options.base).ok()?,
@@ -166,7 +171,8 @@ impl Comparison {
             .map(|it| row(it, options.fail_below));
         let mut metrics = rows.collect::<Result<Vec<_>, Failure>>()?;
         if options.metrics.is_empty() {
-            // Costs are shown where the runs have them, and judged only on request.
+            // By default, the servers' costs per operation are shown if the runs recorded them, but `--fail-below` does
+            // not apply to them. It does if `--metrics` names them.
             metrics.extend(
                 Figure::COSTS
                     .into_iter()
@@ -192,7 +198,7 @@ impl Comparison {
         })
     }
 
-    /// The names of the rows with this result, if there are any.
+    /// Returns the comma-separated names of the rows with the verdict `limit`, or `None` if there are no such rows.
     fn names_with(&self, limit: LimitVerdict) -> Option<String> {
         let rows = self.metrics.iter().filter(|row| row.limit == Some(limit));
         let names: Vec<&str> = rows.map(|row| row.name.as_str()).collect();
@@ -287,7 +293,9 @@ impl Row {
     }
 }
 
-/// What the rows compare. With reads and writes, each has its own latencies: the slower kind would hide the other.
+/// Returns the kind of operation and the metric for each row of the table. The kind `None` means all operations. If the
+/// runs have both reads and writes, each latency gets a row per kind, because the slower kind would otherwise hide the
+/// other.
 fn subjects(operations: &Operations, metrics: &[Figure]) -> Vec<(Option<&'static str>, Figure)> {
     let mut subjects = Vec::new();
     for metric in metrics {

@@ -1,4 +1,7 @@
-//! What differs between the sides of a comparison. Servers may differ freely, and loads only where the user says so.
+//! Lists how the setups of two compared sets of runs (the *sides*) differ.
+//!
+//! The servers and their settings may differ freely. The load and the shape of the cluster must be equal, or the
+//! comparison would be meaningless, except for the keys that the user names in `--vary`.
 
 use crate::failure::{Exit, Failure};
 use crate::reports::saved_run::SavedRun;
@@ -6,7 +9,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// One fact, with the values that the runs of each side have.
+/// A property of the setup that differs between the sides, with the values that occur on each side.
 #[derive(Debug, Serialize)]
 pub(super) struct Difference {
     name: String,
@@ -14,7 +17,8 @@ pub(super) struct Difference {
     new: BTreeSet<String>,
 }
 
-/// All differences. Fails if the loads differ within a side, or in a part that `vary` does not name.
+/// Returns all differences between the sides. Fails if the load or the shape of the cluster differs within a side, or
+/// differs between the sides in a key that `vary` does not name. Also fails if `vary` names an unknown key.
 pub(super) fn between(
     base: &[SavedRun],
     new: &[SavedRun],
@@ -51,7 +55,8 @@ pub(super) fn between(
     Ok(names.into_iter().filter_map(difference).collect())
 }
 
-/// A key of `run.json` also goes by the name of its option, which has no unit.
+/// Returns whether `name` refers to the `run.json` key `key`. The user may also write the name of the command-line
+/// option, which has hyphens and no unit suffix: `rate` matches `rate_per_s`.
 fn is_named(key: &str, name: &str) -> bool {
     let unit = key.strip_prefix(&name.replace('-', "_"));
     matches!(unit, Some("" | "_s" | "_per_s" | "_bytes"))

@@ -1,9 +1,11 @@
-//! The search for the highest rate that holds: it doubles the rate until one fails, then halves the gap.
+//! Searches for the *knee*: the highest rate that *holds*, meaning that the cluster keeps up and meets the latency
+//! objectives. The search doubles the rate until a rate fails twice, and then bisects the gap.
 
-/// The search ends when the gap is at most one part in this many: 5 %. Runs differ by more than that.
+/// The search ends when the gap is at most 1/20 (5 %) of the highest rate that held. More precision is pointless,
+/// because runs vary by more than that.
 const GAP_PARTS: u64 = 20;
 
-/// What is known of the knee. All rates are per second.
+/// The state of the search. All rates are in operations per second.
 #[derive(Debug)]
 pub(crate) struct KneeSearch {
     first: u64,
@@ -12,7 +14,8 @@ pub(crate) struct KneeSearch {
     pub(crate) held: Option<u64>,
     /// The lowest rate that failed twice.
     pub(crate) failed: Option<u64>,
-    /// A rate that failed once. It is tried again, or one hiccup of the disk would rule out all rates above it.
+    /// The rate that failed most recently. A rate is retried after its first failure, because otherwise one disk stall
+    /// would rule out all higher rates.
     failed_once: Option<u64>,
 }
 
@@ -27,7 +30,7 @@ impl KneeSearch {
         }
     }
 
-    /// The rate to try; `None` at the end.
+    /// Returns the next rate to try, or `None` if the search is finished.
     pub(crate) fn next_rate(&self) -> Option<u64> {
         match (self.held, self.failed) {
             (None, None) => Some(self.first),

@@ -1,10 +1,10 @@
-//! The verbs that make or read several runs.
+//! The subcommands that perform or analyse several runs.
 //!
 //! ```text
-//!   sweep ──> knee                 which rate to try next
-//!   pair ───> compare ──> ratio    how two sets of runs differ, and how sure that is
-//!               └─────> differences    what their servers and loads do not share
-//!   page ───> picture              Markdown and SVG
+//!   sweep ──> knee                       measures at rising rates; `knee` chooses the next rate
+//!   pair ───> compare ──> ratio          runs an A/B comparison; `ratio` computes confidence intervals
+//!               └───────> differences    lists how the servers and loads of the two sides differ
+//!   page ───> picture                    writes a Markdown page; `picture` draws its SVG charts
 //! ```
 
 pub(crate) mod compare;

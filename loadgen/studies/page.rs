@@ -1,4 +1,9 @@
-//! The verb `loadgen report`: a Markdown page with a section for each directory, and its pictures beside it.
+//! The subcommand `loadgen report`: writes a Markdown page with a section for each directory of saved runs, and SVG
+//! charts next to the page.
+//!
+//! A directory may hold one run, a *pair* or a *sweep*. A pair is an A/B comparison, whose two *sides* are measured in
+//! several rounds. A sweep measures at rising rates to find the *knee*, the highest rate that *holds* (that the cluster
+//! sustains within the latency objectives).
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -15,17 +20,17 @@ use hdrhistogram::Histogram;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Points of a percentile curve from one nine to the next.
+/// The number of points on a percentile curve per "nine", for example between the 99th and the 99.9th percentile.
 const POINTS_PER_NINE: f64 = 25.0;
 
-/// The runs of one directory, by rate.
+/// A section of the page: the runs of one directory, sorted by rate.
 struct Section<'a> {
     directory: &'a Path,
     runs: Vec<SavedRun>,
     sweep: Option<Summary>,
 }
 
-/// Writes the page and its pictures, and prints their paths. Writes nothing unless all runs can be read.
+/// Writes the page and its charts, and prints their paths. Writes nothing unless all runs can be read.
 pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
     let path = options
         .out
@@ -41,7 +46,7 @@ pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
         .try_for_each(|it| Console::new(Output::Table).print_result(&it.to_string_lossy()))
 }
 
-/// Writes a page with this opening, and returns its files.
+/// Writes a page that begins with the Markdown text `opening`, and its charts. Returns the paths of the written files.
 pub(crate) fn write(
     path: &Path,
     opening: String,
@@ -131,7 +136,8 @@ impl<'a> Section<'a> {
         parts
     }
 
-    /// The result of a pair.
+    /// Returns the comparison of the two sides as Markdown, or `None` if the directory does not hold a pair that can be
+    /// compared.
     fn comparison(&self) -> Option<String> {
         let mut known = [pair::SIDES, pair::TUNED_SIDES].into_iter();
         let [base, new] = known.find(|it| self.directory.join(it[0]).exists())?;
@@ -179,7 +185,8 @@ impl<'a> Section<'a> {
         (!rows.is_empty()).then(|| format!("{head}{rows}"))
     }
 
-    /// A late generator makes a run invalid, but a rate that holds all the same counts in a sweep.
+    /// Returns whether a run is drawn as valid. A run of a sweep also counts if it is invalid but its rate held,
+    /// because a late generator can only make the latencies worse.
     fn is_counted(&self, run: &SavedRun) -> bool {
         run.is_valid() || self.sweep.iter().any(|it| it.has_held(&self.name(run)))
     }
@@ -196,9 +203,11 @@ impl<'a> Section<'a> {
         name.map_or("run".to_owned(), |it| it.display().to_string())
     }
 
-    /// The runs that get lines of their own, with their names. The rounds of a side share a name, and so do the tries
-    /// of a rate. Of a long sweep, the first rate, the knee, the rate above it and some between them
-    /// are taken.
+    /// Returns the runs to draw in the charts by percentile and by second, each with its label. All rounds of one side
+    /// share a label, and so do all attempts at one rate.
+    ///
+    /// A long sweep has too many rates to draw. Only the first rate, the knee, some rates between these two, and the
+    /// next rate above the knee are selected.
     fn drawn_runs(&self) -> Vec<(String, &SavedRun)> {
         let label = |run: &SavedRun| {
             let name = self.name(run);
@@ -299,7 +308,7 @@ impl<'a> Section<'a> {
         let mut lines = Vec::new();
         let point = |it: &PerSecond| Some((it.second as f64, height(it)?));
         for (name, run) in self.drawn_runs() {
-            // A second without answers is a gap. A line across it would hide the outage.
+            // Break the line at each second that has no value, because a line across that second would hide an outage.
             for stretch in run.per_second.split(|it| height(it).is_none()) {
                 lines.push(Line {
                     name: name.clone(),
@@ -310,14 +319,15 @@ impl<'a> Section<'a> {
         }
         let faults = self.runs.iter().flat_map(|run| &run.faults);
         let mut marks: Vec<_> = faults.map(|it| (it.at_s, it.action.clone())).collect();
-        // Every round of a pair has the same faults, at almost the same times.
+        // Every round of a pair has the same faults at almost the same times, so mark each fault only once.
         marks.sort_by(|a, b| a.0.total_cmp(&b.0));
         marks.dedup_by(|later, first| later.1 == first.1 && later.0 - first.0 < 0.1);
         Picture::new(axis, lines, marks)
     }
 }
 
-/// The percentile curve, as far as there are operations to tell it: a thousand reach to the 99.9th.
+/// Returns the percentile curve as points of (number of nines, latency in microseconds). The curve ends where the
+/// samples run out: a thousand operations reach the 99.9th percentile, which is three nines.
 fn curve(latencies: &Histogram<u64>) -> Vec<(f64, f64)> {
     let end = (latencies.len() as f64).log10();
     let nines = (0..).map(|step| f64::from(step) / POINTS_PER_NINE);
@@ -334,10 +344,10 @@ fn curve(latencies: &Histogram<u64>) -> Vec<(f64, f64)> {
         .collect()
 }
 
-/// What it takes to repeat a run: command, versions, machine, cluster and load.
+/// Describes in Markdown what is needed to repeat a run: the command, the versions, the host, the cluster and the load.
 fn describe_setup(run: &SavedRun) -> String {
     let mut host = run.host.clone();
-    // The path is a temporary one, and differs between runs that are alike.
+    // Leave out the data path, because it is temporary and differs between otherwise identical runs.
     let disk = host
         .disk
         .take()
@@ -365,7 +375,7 @@ fn describe_setup(run: &SavedRun) -> String {
     )
 }
 
-/// The name of a file as the target of a link.
+/// Percent-encodes a file name for use as the target of a Markdown link.
 fn link(name: &str) -> String {
     let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
         true => char::from(byte).to_string(),
@@ -374,7 +384,7 @@ fn link(name: &str) -> String {
     name.bytes().map(encoded).collect()
 }
 
-/// A word as a shell needs it.
+/// Quotes a command-line argument for a shell, if necessary.
 fn quoted(word: &str) -> String {
     if word
         .chars()

@@ -1,6 +1,8 @@
-//! A pair of `loadgen run`: two programs or two sets of settings in interleaved rounds, each run on a new cluster.
+//! Runs a *pair*: an A/B comparison of two server programs or two sets of settings, its *sides*. Each round runs both
+//! sides once, and each run gets a new cluster.
 //!
-//! The order is A B, B A, A B and so on. So neither a machine that drifts nor the wake of the run before favours one.
+//! The host's speed may drift, and a run may be affected by the run before it. The order therefore alternates (A B, B
+//! A, A B and so on), so that neither effect favours one side.
 
 use crate::console::Console;
 use crate::failure::Failure;
@@ -12,19 +14,20 @@ use crate::servers::processes::Processes;
 use crate::stop::StopFlag;
 use crate::studies::compare;
 
-/// The directories of the two sides.
+/// The names of the directories for the two sides.
 pub(crate) const SIDES: [&str; 2] = ["a", "b"];
-/// The same in the pairs of `tune`.
+/// The names of the directories for the two sides in the pairs that `tune` runs.
 pub(crate) const TUNED_SIDES: [&str; 2] = ["before", "after"];
 
-/// The order of the sides in a round, counted from 1.
+/// Returns the indexes of the two sides in the order in which they run. Rounds are counted from 1.
 pub(crate) const fn side_order(round: u16) -> [usize; 2] {
     if round % 2 == 1 { [0, 1] } else { [1, 0] }
 }
 
 /// Runs all rounds, and compares the second side with the first.
 pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
-    // A mistake in side b should not cost a run of side a.
+    // Validate the program and settings of both sides first, so that a mistake in side B is not discovered only after a
+    // run of side A.
     let describe = |run: &Run| {
         let tried = Processes::prepare(0, run.server.as_deref(), &run.nodes)?;
         let program = tried.program().display().to_string();
@@ -44,7 +47,8 @@ pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
         for side in side_order(round) {
             let name = format!("round {round} of {}, {}", options.rounds, SIDES[side]);
             let named = |failure: Failure| {
-                // Half a round would keep `compare` from reading the whole ones.
+                // After a signal, remove the incomplete round. Otherwise `compare` would refuse to read the complete
+                // rounds.
                 for side in sides.iter().filter(|_| stop.require_no_signal().is_err()) {
                     let _ = std::fs::remove_dir_all(side.join(format!("{round:03}")));
                 }

@@ -1,4 +1,5 @@
-//! Draws lines in SVG. The axis of latencies is logarithmic, because a tail is many times its median.
+//! Draws line charts of latency and throughput as SVG. The latency axis is logarithmic, because tail latencies are many
+//! times the median.
 
 use crate::reports::report_text::{count, rounded};
 use plotters::coord::Shift;
@@ -11,18 +12,19 @@ use std::ops::Range;
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 type DrawResult = Result<(), Box<dyn Error>>;
 
-/// The size without the legend, in pixels.
+/// The width of a chart in pixels.
 const WIDTH: u32 = 840;
+/// The height of a chart in pixels, without the legend.
 const HEIGHT: u32 = 400;
 
-/// The legend stands below the lines, where it covers none of them.
+/// The number of columns of the legend. The legend is drawn below the chart, so that it covers no line.
 const LEGEND_COLUMNS: u16 = 3;
 const LEGEND_ROW_HEIGHT: u16 = 20;
 const LEGEND_COLUMN_WIDTH: u16 = 245;
 
 const FONT: (&str, u32) = ("sans-serif", 16);
 
-/// Colours that differ for the colour-blind, too (Okabe and Ito).
+/// Colours from the palette of Okabe and Ito, which colour-blind readers can distinguish too.
 const COLOURS: [RGBColor; 7] = [
     RGBColor(0, 114, 178),
     RGBColor(213, 94, 0),
@@ -33,40 +35,40 @@ const COLOURS: [RGBColor; 7] = [
     RGBColor(0, 0, 0),
 ];
 
-/// How many names of lines can be told apart by colour alone. With more, lines bear numbers.
+/// The number of line names that can be distinguished by colour alone. With more names, the lines are also numbered.
 pub(crate) const NAMES_MAX: usize = COLOURS.len();
 
-/// One picture.
+/// One line chart.
 #[derive(Debug)]
 pub(crate) struct Picture {
     pub(crate) axis: Axis,
     pub(crate) lines: Vec<Line>,
-    /// Places on the axis that get a vertical line and a word.
+    /// Positions on the x-axis that get a vertical line, each with a label.
     pub(crate) marks: Vec<(f64, String)>,
-    /// Latencies that get a horizontal line and a word.
+    /// Latencies that get a horizontal line, each with a label.
     pub(crate) limits: Vec<(f64, String)>,
     /// Points of invalid runs, which are crossed out.
     pub(crate) crosses: Vec<(f64, f64)>,
 }
 
-/// What latency is drawn against, or that it is throughput.
+/// The kind of chart, which determines what its axes show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Axis {
-    /// Percentiles by their number of nines: 2 is the 99th.
+    /// Latency by percentile. The x-axis counts nines, so 2 is the 99th percentile.
     Nines,
     Rate,
     Seconds,
-    /// Operations per second against seconds.
+    /// Operations per second over time.
     Throughput,
 }
 
-/// Lines with one name have one colour.
+/// One line of a chart. Lines with the same name get the same colour.
 #[derive(Debug)]
 pub(crate) struct Line {
     pub(crate) name: String,
-    /// The line of an invalid run is dashed.
+    /// Whether the line belongs to a valid run. If not, it is dashed.
     pub(crate) is_valid: bool,
-    /// The place on the axis, and the latency in microseconds or the throughput.
+    /// The points as (x, y), where y is a latency in microseconds or a throughput.
     pub(crate) points: Vec<(f64, f64)>,
 }
 
@@ -81,7 +83,7 @@ impl Picture {
         }
     }
 
-    /// `None` if there is nothing to draw.
+    /// Renders the chart as SVG. Returns `None` if it has no points.
     pub(crate) fn svg(&self) -> Option<String> {
         self.points().next()?;
         let mut names: Vec<&str> = Vec::new();
@@ -114,7 +116,7 @@ impl Picture {
             let decades = || heights().map(|it| it.log10().floor());
             let low = 10_f64.powf(decades().fold(f64::MAX, f64::min));
             let high = 10_f64.powf(decades().fold(0.0, f64::max) + 1.0);
-            // A little more, or rounding drops the last label.
+            // Widen the range slightly, or rounding errors would drop the last axis label.
             let scale = (low * 0.99..high * 1.01).log_scale();
             self.draw_chart(&above, names, scale, low..high)?;
         }
@@ -212,7 +214,8 @@ impl Picture {
         Ok(())
     }
 
-    /// Each name has its number at another part of its lines, so that lines which run together do not hide them.
+    /// Labels the lines with their numbers from the legend, if there are more than `NAMES_MAX` names. Each name has its
+    /// number at a different position along the line, so that the numbers of overlapping lines do not hide each other.
     fn draw_numbers(
         &self,
         area: &Area<'_>,
@@ -239,7 +242,8 @@ impl Picture {
     }
 }
 
-/// After [`COLOURS`] come dark hues at steps of the golden angle, which never repeat.
+/// Returns an endless sequence of colours: first [`COLOURS`], then dark colours whose hue advances by the golden angle,
+/// so that it does not repeat.
 fn colours() -> impl Iterator<Item = RGBAColor> {
     let more =
         (0..).map(|step| HSLColor((f64::from(step) * 0.381_966).fract(), 0.7, 0.33).to_rgba());
@@ -247,7 +251,8 @@ fn colours() -> impl Iterator<Item = RGBAColor> {
 }
 
 impl Line {
-    /// The points, within what a logarithmic axis can show: from a microsecond to some hours.
+    /// Returns the points with y clamped to a range that the logarithmic axis can show: from a microsecond to a few
+    /// hours.
     fn clamped_points(&self) -> impl Iterator<Item = (f64, f64)> + Clone {
         self.points
             .iter()
@@ -256,7 +261,7 @@ impl Line {
 }
 
 impl Axis {
-    /// The last part of the name of its file.
+    /// Returns the last part of the file name for this kind of chart.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Nines => "percentiles",

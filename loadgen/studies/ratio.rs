@@ -1,17 +1,18 @@
-//! The ratio of two sets of measurements, with its 95 % interval.
+//! Computes the ratio between two sets of measurements, with its 95 % confidence interval.
 //!
-//! Noise multiplies, so all is computed on logarithms, by Student's t. One run is one sample: the seconds of a run
-//! depend on each other, and would give an interval that is far too narrow.
+//! Benchmark noise is multiplicative, so the interval is computed on logarithms, with Student's t-distribution. Each
+//! run is one sample. The seconds within a run are correlated, so using them as samples would give an interval that is
+//! far too narrow.
 
 use crate::plan::condition::Figure;
 use serde::Serialize;
 
-/// The 97.5th percentile of Student's t, from one degree of freedom on.
+/// The 97.5th percentile of Student's t-distribution, for 1 to 10 degrees of freedom.
 const STUDENT: [f64; 10] = [
     12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228,
 ];
 
-/// Two geometric means, and the second divided by the first.
+/// The geometric means of two sets, their ratio `new / base`, and the ends of the ratio's confidence interval.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Ratio {
     pub(crate) base: f64,
@@ -24,13 +25,14 @@ pub(crate) struct Ratio {
 /// The mean of the logarithms of some values.
 struct LogMean {
     value: f64,
-    /// The square of its standard error.
+    /// The squared standard error of the mean.
     variance: f64,
     freedom: f64,
 }
 
 impl Ratio {
-    /// For values that were measured in rounds. What slows both runs of a round cancels out.
+    /// Computes the ratio for paired samples, where `base[i]` and `new[i]` were measured in the same round. Noise that
+    /// slows both runs of a round cancels out.
     pub(crate) fn paired(base: &[f64], new: &[f64]) -> Self {
         assert_eq!(base.len(), new.len(), "a round has two runs");
         let ratios: Vec<f64> = base.iter().zip(new).map(|(base, new)| new / base).collect();
@@ -43,17 +45,18 @@ impl Ratio {
         )
     }
 
-    /// For values that were measured apart (Welch).
+    /// Computes the ratio for independent samples, by Welch's method.
     pub(crate) fn unpaired(base: &[f64], new: &[f64]) -> Self {
         let (base, new) = (LogMean::of(base), LogMean::of(new));
         let variance = base.variance + new.variance;
         let weight = |mean: &LogMean| mean.variance.powi(2) / mean.freedom;
         let freedom = variance.powi(2) / (weight(&base) + weight(&new));
-        // Without any variance it is not a number, which `max` drops.
+        // If both variances are 0, `freedom` is NaN, and `max` then returns 1.
         Self::new(&base, &new, variance, freedom.max(1.0))
     }
 
-    /// The worst end of the interval, the ratio and the best end, turned so that more is better.
+    /// Returns the worse end of the interval, the ratio, and the better end. They are inverted for a figure where lower
+    /// is better, so that a value above 1 is always an improvement.
     pub(crate) fn gains(self, figure: Figure) -> [f64; 3] {
         let mut gains = [self.low, self.ratio, self.high].map(|it| figure.gain(it));
         gains.sort_by(f64::total_cmp);
@@ -87,7 +90,10 @@ impl LogMean {
     }
 }
 
-/// In the table, degrees are rounded down, which widens the interval. Beyond it, the series is right to 0.002.
+/// Returns the 97.5th percentile of Student's t-distribution for `freedom` degrees of freedom.
+///
+/// Within the table `STUDENT`, `freedom` is rounded down, which widens the interval. Beyond the table, a series
+/// approximation is used, which is accurate to 0.002.
 fn student(freedom: f64) -> f64 {
     let listed = (2..)
         .zip(STUDENT)

@@ -1,7 +1,11 @@
-//! The verb `loadgen sweep`: open loops at rising rates on one cluster.
+//! The subcommand `loadgen sweep`: measures one cluster at rising rates to find the *knee*, the highest rate that
+//! holds.
 //!
-//! A generator that is late only adds to the latencies. So a rate that holds counts in any case, but one that fails
-//! says something about the cluster only if the generator kept up.
+//! Each measurement is a *step*, which sends operations on a schedule at one rate. The rate *holds* if the latencies
+//! meet `--slo` and almost all operations are answered in time.
+//!
+//! A generator that falls behind its schedule can only add to the latencies. A rate that holds is therefore always
+//! accepted, but a rate that fails says something about the cluster only if the generator kept up.
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -18,16 +22,17 @@ use crate::stop::StopFlag;
 use crate::studies::knee::KneeSearch;
 use serde::{Deserialize, Serialize};
 
-/// The file with the [`Summary`], beside the directories of the steps.
+/// The name of the file with the [`Summary`], which is written next to the directories of the steps.
 pub(crate) const FILE: &str = "sweep.json";
 
-/// A rate holds if this share of its operations is answered within the measured time.
+/// A rate holds only if at least this fraction of its operations is answered before the measurement ends.
 const DONE_MIN: f64 = 0.99;
 
-/// The last step runs at this percentage of the knee, where one would run a cluster.
+/// With `--find-knee`, the last step runs at this percentage of the knee, which is a realistic load for a cluster in
+/// production.
 const WORKING_PERCENT: u64 = 70;
 
-/// The result of a sweep. Like those of a run, its keys are an interface.
+/// The result of a sweep. Scripts rely on its JSON keys.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Summary {
     schema: u32,
@@ -35,9 +40,9 @@ pub(crate) struct Summary {
     steps: Vec<Step>,
     /// The highest rate that held; null if none did, or the sweep was cut short.
     pub(crate) knee_per_s: Option<u64>,
-    /// The result in words.
+    /// The result as text for people.
     pub(crate) text: String,
-    /// As in the report of each step.
+    /// The I/O drivers of the nodes, copied from the report of the last step.
     driver: Option<String>,
 }
 
@@ -46,11 +51,11 @@ struct Step {
     directory: String,
     rate_per_s: u64,
     operations: Operations,
-    /// Why the rate failed; empty if it held.
+    /// The reasons why the rate failed; empty if it held.
     missed: Vec<String>,
     limited_by_generator: bool,
     limited_by_host: bool,
-    /// Whether most sends waited for a free client.
+    /// Whether most operations had to wait because every client had its maximum number of operations in flight.
     #[serde(default)]
     windows_full: bool,
 }
@@ -75,7 +80,7 @@ pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
     )
 }
 
-/// Runs the steps, prints a line for each, and keeps their summary.
+/// Runs the steps by calling `measure` for each rate, prints a line for each step, and saves the summary.
 pub(crate) fn run_steps(
     options: &Steps,
     first: Option<Rate>,
@@ -146,20 +151,21 @@ const fn working_rate(knee: u64) -> u64 {
 }
 
 impl Summary {
-    /// Whether the step in this directory held, in words.
+    /// Returns a description of whether the step saved in `directory` held, or `None` if there is no such step.
     pub(crate) fn result_of(&self, directory: &str) -> Option<String> {
         let step = self.steps.iter().find(|it| it.directory == directory);
         step.map(Step::result)
     }
 
-    /// Whether the step in this directory held.
+    /// Returns whether the rate of the step saved in `directory` held.
     pub(crate) fn has_held(&self, directory: &str) -> bool {
         self.steps
             .iter()
             .any(|it| it.directory == directory && it.missed.is_empty())
     }
 
-    /// Puts the result into words. Fails if no rate held, or the generator may have set the limit.
+    /// Stores the knee and the text of the result. Fails if no rate held, or if the generator may have been the reason
+    /// why the lowest failing rate failed.
     fn conclude(&mut self, knee: &KneeSearch) -> Result<(), Failure> {
         self.knee_per_s = knee.held;
         let at = |rate: Option<u64>| {
@@ -212,7 +218,8 @@ impl Step {
     fn new(directory: String, report: &Report, slo: &[Condition]) -> Self {
         let operations = report.operations.clone();
         let mut missed = verdict::missed(slo, &operations);
-        // Against what was due, and not against the rate: random arrivals fall short of it by chance.
+        // Compare with the number of operations that were actually due, and not with the nominal rate. Random arrivals
+        // can fall short of that rate by chance.
         let due: u64 = operations
             .kinds()
             .map(|it| it.count + it.errors + it.unanswered)

@@ -1,4 +1,9 @@
-//! The result of `tune`: a profile, a page, and an object whose keys are an interface.
+//! Publishes the result of `loadgen tune`: a server profile with the recommended settings, a Markdown page, and a JSON
+//! object on whose keys scripts rely.
+//!
+//! The search has tried several *candidates*, which are sets of settings. The winners are recommended only if together
+//! they also outperform the starting settings in new rounds, the *confirmation*. A round is one run with the earlier
+//! settings (side 0) and one with the new settings (side 1).
 
 use super::candidates::hidden_cost;
 use super::search::{CandidateResult, Outcome, Rounds, SearchResult, settings_text};
@@ -20,7 +25,7 @@ use std::path::Path;
 const PROFILE: &str = "profile.toml";
 const PAGE: &str = "report.md";
 
-/// A figure that is at least this good has not become a cost.
+/// A figure is listed as a cost of the new settings if its gain is below this value. A gain of 1 means no change.
 const UNCHANGED_MIN: f64 = 0.95;
 
 pub(super) struct Advice<'a> {
@@ -40,7 +45,8 @@ impl<'a> Advice<'a> {
         }
     }
 
-    /// Writes and prints it. Fails after that if no candidate was decided, or an objective is missed.
+    /// Writes and prints the result. Then fails if no candidate could be measured, or if an objective of `--slo` is
+    /// missed.
     pub(super) fn publish(&self, out: &ReportDirectory, console: Console) -> Result<(), Failure> {
         let (text, json) = (self.text(), self.json().to_string());
         console.print_stage(&format!("\n{text}"));
@@ -93,7 +99,8 @@ impl<'a> Advice<'a> {
         .remedy("lower the load, or take a faster disk: `loadgen floor` shows its own latency"))
     }
 
-    /// The objectives that the recommended settings miss, by the median of their runs.
+    /// Describes each objective of `--slo` that the recommended settings miss, judged by the median of their runs. If
+    /// no change is recommended, the runs with the starting settings are used.
     fn missed(&self) -> Vec<String> {
         let result = &self.result;
         let mut runs = Vec::from_iter(result.confirmation.side(result.is_confirmed.into()));
@@ -182,7 +189,7 @@ impl<'a> Advice<'a> {
         ))
     }
 
-    /// What limits the worth of the result.
+    /// Returns caveats about the result, such as unoptimised builds or invalid runs.
     fn notes(&self) -> Vec<String> {
         let unoptimised = Vec::from_iter(self.start.unoptimised.iter().map(String::as_str));
         let mut notes =
@@ -210,7 +217,7 @@ impl<'a> Advice<'a> {
         notes
     }
 
-    /// Each recommended key, with its value and the rounds that it won.
+    /// Returns each recommended setting by its key, with its value and the rounds in which its candidate won.
     fn recommended(&self) -> BTreeMap<&str, (&str, &Rounds)> {
         let won = self
             .result
@@ -228,7 +235,8 @@ impl<'a> Advice<'a> {
     fn profile(&self) -> String {
         let nodes = &self.options.run.nodes;
         let parent = nodes.profile.as_deref().unwrap_or("base");
-        // The server looks for a relative path beside the profile that names it.
+        // Make the path of the parent profile absolute. The server would resolve a relative path from the directory of
+        // the new profile.
         let file = Path::new(parent)
             .canonicalize()
             .ok()
@@ -302,7 +310,7 @@ fn change(rounds: &Rounds, of: Figure) -> Option<String> {
     ))
 }
 
-/// The figures that got worse, and a cost that is known otherwise.
+/// Describes the figures that got worse in `rounds`, followed by `known`, a cost that the runs cannot show.
 fn costs(rounds: &Rounds, known: Option<&str>) -> String {
     let figures = [Metric::Done, Metric::P50, Metric::P99]
         .map(Figure::Of)

@@ -1,4 +1,5 @@
-//! The candidates of `tune`, the most promising first: if time is short, the last ones are left out.
+//! Chooses the *candidates* of `loadgen tune`, which are the sets of server settings that it tries. The most promising
+//! candidates come first, because the last ones are skipped if time runs out.
 
 use super::search::Candidate;
 use super::site::Site;
@@ -16,10 +17,12 @@ const INTERVAL: &str = "log.write_interval_us";
 const IN_FLIGHT: &str = "log.in_flight_writes";
 const SPARES: &str = "log.spares";
 
-/// A budget right at the limit of a device may still meet its throttle, so this part of it is tried as well.
+/// The disk's limits are also tried at this percentage, because a node that is configured exactly at the limits may
+/// still be throttled by the device.
 const MARGIN_PERCENT: u64 = 80;
 
-/// The candidates that the user has named.
+/// Returns the candidates that the user has named: the limits from `--iops` and `--bandwidth`, and each value of
+/// `--try`.
 pub(super) fn named(tuning: &Tuning) -> Vec<Candidate> {
     let mut candidates = vec![limits(tuning.iops, tuning.bandwidth)];
     for (key, values) in &tuning.tries {
@@ -33,7 +36,8 @@ pub(super) fn named(tuning: &Tuning) -> Vec<Candidate> {
     candidates
 }
 
-/// The candidates for a goal that this server takes, and that the node of `start` does not have already.
+/// Returns the default candidates for the goal. Leaves out candidates that this server rejects, and those that the node
+/// already had in `start`, the run with the starting settings.
 pub(super) fn usual(
     tuning: &Tuning,
     site: &Site,
@@ -77,7 +81,7 @@ pub(super) fn usual(
     Ok(candidates)
 }
 
-/// Those of the settings that may leave their mark on a data directory.
+/// Returns the settings that may have a lasting effect on a data directory.
 pub(super) fn persistent_settings(settings: &[Setting]) -> Vec<Setting> {
     let transient = [IOPS, BANDWIDTH, POLL, INTERVAL, IN_FLIGHT];
     settings
@@ -87,7 +91,7 @@ pub(super) fn persistent_settings(settings: &[Setting]) -> Vec<Setting> {
         .collect()
 }
 
-/// What a setting costs that no short run shows.
+/// Returns a description of a cost of this setting that a short run does not reveal, if there is such a cost.
 pub(super) fn hidden_cost(key: &str, value: &str) -> Option<&'static str> {
     match key {
         _ if matches!(value, "0" | "none") => None,

@@ -1,12 +1,16 @@
-//! The verb `loadgen tune`: tries settings on the user's disk and load, and recommends only what it has shown.
+//! The subcommand `loadgen tune`: tries server settings with the user's disk and load, and recommends only settings
+//! whose gain it has confirmed by measurement.
 //!
 //! ```text
-//!   site ──> levers ──> search ──> advice       the disk and cores; candidates; decisions; profile and page
-//!                         │
-//!                       trials                  runs on one node, within the time that is left
+//!   site          checks the data directory and assigns the cores
+//!    └─> candidates     lists the settings to try
+//!         └─> search         decides which candidates win, and confirms the gain
+//!              ├─ trials          performs the runs, within the remaining time
+//!              └─> advice         writes the profile and the report page
 //! ```
 //!
-//! There is one node, because three would share the disk. So the network and followers are not measured.
+//! The runs use a single node, because three nodes would share the disk. The network and followers are therefore not
+//! measured.
 
 mod advice;
 mod candidates;

@@ -1,8 +1,13 @@
-//! The decisions of `tune`. They follow from the runs alone: there is no clock, file or process here.
+//! Decides which settings `loadgen tune` recommends. The decisions depend only on what a `RoundRunner` returns, so this
+//! file uses no clock, file or process.
 //!
-//! Each candidate meets the best settings so far, until it has won or lost. Among many candidates one wins by chance,
-//! so those rounds prove nothing. The proof is a number of new rounds, fixed before they begin, of all that was taken
-//! against the start. Without a true gain, it succeeds once in forty searches at most.
+//! A *round* is one run of each of two *sides*: side 0 has the earlier settings, and side 1 the new ones. Each
+//! candidate is compared with the best settings so far, round by round, until it has won or lost.
+//!
+//! Among many candidates, some will win by chance, so these rounds prove nothing. The search therefore ends with a
+//! *confirmation*, in which all winners together are compared with the starting settings in new rounds. The number of
+//! these rounds is fixed before they begin. If there is no true gain, the confirmation succeeds in at most one of forty
+//! searches.
 
 use crate::failure::Failure;
 use crate::plan::condition::{Condition, Figure, Metric};
@@ -11,37 +16,41 @@ use crate::reports::saved_run::SavedRun;
 use crate::studies::ratio::Ratio;
 use serde::Serialize;
 
-/// A smaller gain is not worth a setting.
+/// The smallest gain that justifies changing a setting: 5 %.
 const GAIN_MIN: f64 = 1.05;
 
-/// So many rounds decide on a candidate whose interval stays wide. One stall of the host decides nothing.
+/// A candidate whose confidence interval stays wide wins after this many rounds with a gain of at least `GAIN_MIN`.
 const WINS: usize = 4;
+/// A candidate loses after this many rounds without a gain of `GAIN_MIN`. A single stall of the host thus cannot decide
+/// the outcome.
 const LOSSES: usize = 2;
 
-/// The fewest rounds that have an interval.
+/// The smallest number of rounds for which a confidence interval can be computed.
 pub(super) const ROUNDS_MIN: usize = 2;
 
-/// The rounds that are kept back for the confirmation, and the most that it takes.
+/// The maximum number of rounds for which time is reserved for the confirmation.
 const CONFIRMATION_ROUNDS: usize = 6;
+/// The maximum number of rounds that the confirmation runs, if more time is left than was reserved.
 const CONFIRMATION_ROUNDS_MAX: usize = 10;
 
 /// Settings that are tried together.
 pub(super) type Candidate = Vec<Setting>;
 
-/// What a round is for.
+/// The part of the search to which a round belongs.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stage<'a> {
-    /// The candidate with this number.
+    /// The trial of one candidate: its number, counted from 1, and its settings.
     Trial(usize, &'a [Setting]),
     Confirmation,
 }
 
-/// Where runs come from: nodes, or the seeded noise of a test.
+/// Performs the runs for the search. The real implementation starts nodes, and tests simulate results with seeded
+/// noise.
 pub(super) trait RoundRunner {
-    /// How many more rounds there is time for.
+    /// Returns how many more rounds fit into the remaining time.
     fn rounds_left(&self) -> usize;
 
-    /// One run of each side. `None` if one did not come to its end.
+    /// Runs each side once. Returns `None` if one of the runs did not finish.
     fn round(
         &mut self,
         stage: Stage<'_>,
@@ -54,7 +63,7 @@ pub(super) trait RoundRunner {
 #[derive(Debug, Default)]
 pub(super) struct Rounds(Vec<[SavedRun; 2]>);
 
-/// What became of a candidate.
+/// The outcome of a candidate's trial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Outcome {
@@ -76,7 +85,7 @@ pub(super) struct CandidateResult {
 pub(super) struct SearchResult {
     pub(super) tried: Vec<CandidateResult>,
     pub(super) confirmation: Rounds,
-    /// Whether the candidates that won are recommended.
+    /// Whether the confirmation succeeded, so that the winning candidates are recommended.
     pub(super) is_confirmed: bool,
 }
 
@@ -85,12 +94,12 @@ pub(super) struct Search<'a> {
     slo: &'a [Condition],
 }
 
-/// The rounds that a search usually takes.
+/// Returns the number of rounds that a search with this many candidates typically takes.
 pub(super) const fn rounds_for(candidates: usize) -> usize {
     candidates * (WINS + LOSSES) / 2 + CONFIRMATION_ROUNDS
 }
 
-/// Settings as the command line has them.
+/// Formats settings as `key=value`, separated by spaces.
 pub(super) fn settings_text(settings: &[Setting]) -> String {
     Vec::from_iter(settings.iter().map(|(key, value)| format!("{key}={value}"))).join(" ")
 }
@@ -145,7 +154,7 @@ impl<'a> Search<'a> {
         Ok(result)
     }
 
-    /// `None` if another round should decide.
+    /// Returns the outcome of a candidate after `rounds`, or `None` if another round is needed to decide.
     fn outcome(&self, rounds: &Rounds, rounds_left: usize) -> Option<Outcome> {
         let count = rounds.0.len();
         if count < ROUNDS_MIN {
@@ -181,7 +190,8 @@ impl<'a> Search<'a> {
         gains.is_some_and(|[worst, middle, _]| worst > 1.0 && middle >= GAIN_MIN)
     }
 
-    /// Does the new side fail more operations, or worsen a latency that is then beyond its objective?
+    /// Returns whether the new side has more failed operations than the earlier side, or has a latency that is both
+    /// worse and beyond its objective in `--slo`.
     fn is_harmful(&self, rounds: &Rounds) -> bool {
         let errors = |side| {
             rounds
@@ -202,7 +212,8 @@ impl Rounds {
         self.0.iter().map(move |it| &it[side])
     }
 
-    /// As `compare` has it. `None` if the rounds are too few, or one lacks the figure.
+    /// Returns the paired ratio of side 1 to side 0, as `loadgen compare` computes it. Returns `None` if there are too
+    /// few rounds, or if a run lacks the figure.
     pub(super) fn ratio(&self, figure: Figure) -> Option<Ratio> {
         let values = |side| {
             self.side(side)
@@ -213,7 +224,7 @@ impl Rounds {
         (base.len() >= ROUNDS_MIN).then(|| Ratio::paired(&base, &new))
     }
 
-    /// Returns whether the round came to its end.
+    /// Runs one more round and records it. Returns `false`, and records nothing, if the round did not finish.
     fn add(
         &mut self,
         runner: &mut impl RoundRunner,

@@ -1,4 +1,5 @@
-//! Where `tune` runs its node: the directory with its disk, and the cores.
+//! Describes where `loadgen tune` runs its node: the data directory on the disk to tune for, and the cores for the
+//! node's shards and for the generator.
 
 use crate::failure::{Exit, Failure};
 use crate::options::{Run, Tune};
@@ -9,7 +10,7 @@ use serde_json::Value;
 use std::fs::{File, TryLockError};
 use std::path::Path;
 
-/// Twice the log of a new shard with the default settings.
+/// The free disk space that is required per shard: twice the log size of a new shard with the default settings.
 const SHARD_BYTES_MIN: u64 = 512 << 20;
 
 const CORES: &str = "shards.cores";
@@ -17,12 +18,13 @@ const CORES: &str = "shards.cores";
 pub(super) struct Site {
     run: Run,
     allowed: Vec<usize>,
-    /// Empty if the shards are not pinned.
+    /// The cores to which the node's shards are pinned. Empty if they are not pinned.
     shard_cores: Vec<usize>,
 }
 
 impl Site {
-    /// Fails if the directory or the starting settings are not fit.
+    /// Chooses the cores for the shards, unless the user has set them. Fails if the data directory is in use or has too
+    /// little space, or if the server rejects the starting settings.
     pub(super) fn inspect(options: &Tune) -> Result<Self, Failure> {
         let mut run = options.run.clone();
         (run.spawn, run.nodes.parent) = (Some(1), Some(options.tuning.data.clone()));
@@ -54,7 +56,7 @@ impl Site {
         Ok(site)
     }
 
-    /// The user's load on one node here, with these further settings.
+    /// Returns the options for a run of the user's load on one node at this site, with `settings` added.
     pub(super) fn run_with(&self, settings: &[Setting]) -> Run {
         let mut run = self.run.clone();
         run.nodes = run.nodes.with(settings);
@@ -69,7 +71,8 @@ impl Site {
         !self.shard_cores.is_empty()
     }
 
-    /// Keeps the threads of `load` off the cores of the shards. A node that is started later does not inherit that.
+    /// Calls `load` while the current thread, and thus each thread that it spawns, is kept off the cores of the shards.
+    /// The affinity is restored afterwards, so that a node that is started later does not inherit the restriction.
     pub(super) fn run_off_shard_cores<T>(&self, load: impl FnOnce() -> T) -> T {
         let keep_off = |cores: &[usize]| {
             let mut set = CpuSet::new();
@@ -77,7 +80,8 @@ impl Site {
                 .iter()
                 .filter(|it| !cores.contains(it))
                 .for_each(|it| set.set(*it));
-            // It fails if no core is left. Then they are shared, and the verdict of each run shows it.
+            // The call fails if no core is left. The generator then shares the cores with the shards, which the verdict
+            // of each run shows.
             let _ = sched_setaffinity(None, &set);
         };
         keep_off(&self.shard_cores);
@@ -86,12 +90,12 @@ impl Site {
         done
     }
 
-    /// The writes and the bytes that the disk takes in a second.
+    /// Measures the disk with `margay check disk`, and returns its writes per second and bytes per second.
     pub(super) fn measure_disk(&self) -> Result<(u64, u64), Failure> {
         let output = self
             .processes(&[])?
             .check(&["disk", "--measure", "-o", "json"])?;
-        // The exit code is that of other checks.
+        // The exit code is ignored, because it reflects the command's other checks and not the measurement.
         let reported: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let [iops, bandwidth] =
             ["iops", "bandwidth_bytes"].map(|it| reported["measured"][it].as_u64());
@@ -111,7 +115,7 @@ impl Site {
     }
 }
 
-/// The cores of a list such as `0,2-5`. The server judges its form.
+/// Parses a list of cores such as `0,2-5`. Invalid parts are skipped, because the server validates the list.
 fn parse_core_list(list: &str) -> Vec<usize> {
     let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));

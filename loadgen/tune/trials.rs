@@ -1,7 +1,8 @@
-//! The runs of `tune`, and how they share its time.
+//! Performs the runs of `loadgen tune`, and divides the available time among them.
 //!
-//! A new node fills its spare segments first, which on a slow disk takes much longer than a run. So runs share a data
-//! directory where their settings allow it, and the node is started again before each.
+//! A new node first fills its spare segments (preallocated log files) with zeros. On a slow disk, that takes much
+//! longer than a run. Runs therefore reuse a data directory if their settings allow it, and the node is only restarted
+//! before each run.
 
 use super::candidates::persistent_settings;
 use super::search::{ROUNDS_MIN, RoundRunner, Stage, rounds_for, settings_text};
@@ -25,10 +26,12 @@ pub(super) const CONFIRMATION: &str = "confirmation";
 const TRIALS: &str = "trials";
 pub(super) const FOLDERS: [&str; 3] = [START, TRIALS, CONFIRMATION];
 
-/// The shortest load of a run, with its warm-up. With less time, fewer candidates are tried.
+/// The shortest duration of a run's load, including the warm-up. If time is short, fewer candidates are tried instead
+/// of shortening the runs further.
 const LOAD_MIN: Duration = Duration::from_secs(1);
 
-/// A run is given up after this many times the usual, so that one bad candidate leaves time for the others.
+/// A run is aborted after the usual run time multiplied by this factor, or after the remaining time divided by it,
+/// whichever is longer. One bad candidate thus leaves time for the others.
 const OVERRUN_FACTOR: u32 = 6;
 
 pub(super) struct Trials<'a> {
@@ -36,14 +39,15 @@ pub(super) struct Trials<'a> {
     out: &'a ReportDirectory,
     stop: &'a StopFlag,
     console: Console,
-    /// The time for the warm-up and the measurement of each run.
+    /// The time that each run may spend on warm-up and measurement together.
     load: Duration,
-    /// What each run so far has taken besides.
+    /// For each run so far, the time that it took in addition to its warm-up and measurement.
     overheads: Vec<Duration>,
     kept: Option<ReusableNode>,
 }
 
-/// The node of the last run.
+/// The node of the previous run, kept for reuse. `made_with` are the settings that may have affected its data
+/// directory, and `made_in` is how long it took to create.
 struct ReusableNode {
     testbed: Testbed,
     made_with: Vec<Setting>,
@@ -64,7 +68,7 @@ impl<'a> Trials<'a> {
         }
     }
 
-    /// Runs the starting settings once.
+    /// Measures once with the starting settings.
     pub(super) fn run_first(&mut self) -> Result<SavedRun, Failure> {
         let first = self.measure(&[], &self.out.path().join(START), None);
         let first = first.map_err(|it| {
@@ -82,7 +86,8 @@ impl<'a> Trials<'a> {
         Ok(SavedRun::of(&first))
     }
 
-    /// Chooses the length of all further runs. Fails if not even one candidate can be tried and confirmed.
+    /// Chooses the duration of all further runs, so that the search fits into the remaining time. Fails if there is not
+    /// enough time to try and confirm even one candidate.
     pub(super) fn divide_time(&mut self, candidates: usize) -> Result<(), Failure> {
         self.stop.require_no_signal()?;
         let share = self
@@ -152,7 +157,8 @@ impl<'a> Trials<'a> {
         };
         let (testbed, left_when_made) = (&mut kept.testbed, self.stop.time_left());
         testbed.restart(&run, &stop)?;
-        // A log that has grown may take longer to recover than a new one to make.
+        // Once the log has grown, recovering it may take longer than creating a new node. The node is kept only while a
+        // restart is faster.
         let is_worth_keeping = left_when_made - self.stop.time_left() < kept.made_in;
         testbed.round = round;
         let (report, ended) = self
@@ -210,7 +216,7 @@ impl RoundRunner for Trials<'_> {
                     self.stop.require_no_signal()?;
                     self.console.end_progress();
                     self.console.print_stage(&format!("{name}  {failure}"));
-                    // Half a round would keep `compare` from reading the whole ones.
+                    // Remove the incomplete round. Otherwise `compare` would refuse to read the complete rounds.
                     paths
                         .iter()
                         .for_each(|it| drop(std::fs::remove_dir_all(it)));

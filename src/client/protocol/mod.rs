@@ -343,8 +343,8 @@ impl Protocol {
         self.sessions.get(key).map(|session| session.seen)
     }
 
-    /// Returns how many forced recoveries the session's group has gone through, or `None` while the session is not
-    /// open.
+    /// Returns the recovery number of the session's group, which is 0 at first and changes with each forced recovery.
+    /// Returns `None` while the session is not open.
     #[must_use]
     pub fn recoveries(&self, key: SessionKey) -> Option<u32> {
         Some(self.sessions.get(key)?.identity?.incarnation)

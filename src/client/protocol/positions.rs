@@ -4,7 +4,10 @@
 //! group. A client that is given the token reads only states at or after those positions.
 //!
 //! A forced recovery of a group can discard entries and reuse their indexes. So a position consists of an index and a
-//! *recovery number*, which counts the group's forced recoveries.
+//! *recovery number*, which is 0 at first and changes with each forced recovery of the group.
+//!
+//! Not done: positions are ordered by this number, although under current rules it is random. The cluster's map has
+//! only the count of recoveries. So after a forced recovery, a token can carry the wrong number and be refused.
 
 use super::Protocol;
 use crate::protocol::state::session::Session;
@@ -35,15 +38,15 @@ impl Protocol {
     /// Requires that the queries of this group which are sent from now on are answered from a state at or after
     /// `index`.
     ///
-    /// `recovery` is the number of forced recoveries that the group had gone through at that index. The requirement
-    /// ends when the group is recovered again. The index must exist in that version of the group's log, or the queries
-    /// are never answered. [`Self::identify`] can check that.
+    /// `recovery` is the recovery number that the group had at that index. The requirement ends when the group has a
+    /// higher one. The index must exist in that version of the group's log, or the queries are never answered.
+    /// [`Self::identify`] can check that.
     pub fn at_least(&mut self, group: GroupId, recovery: u32, index: Index) {
         raise(&mut self.token_floors, group, (recovery, index));
     }
 
     /// Returns the highest log index that this client has seen or was given through `at_least`, for each group that
-    /// still exists. Each index is paired with the number of forced recoveries that its group had gone through.
+    /// still exists. Each index is paired with the recovery number that its group had at the time.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<GroupId, (u32, Index)> {
         let mut positions = self.seen_elsewhere.clone();
@@ -77,7 +80,7 @@ impl Protocol {
     }
 
     /// Records the index of an answer to a request without a session. Such an answer has no recovery number, so the
-    /// number in the cluster's map is used.
+    /// count of recoveries in the cluster's map is used.
     pub(super) fn keep_answered(&mut self, group: GroupId, index: Index) {
         let recovery = self.recovery_in_map(group);
         raise(&mut self.seen_elsewhere, group, (recovery, index));

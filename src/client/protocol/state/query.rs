@@ -51,8 +51,8 @@ pub(crate) enum QueryKind {
     Later(Index),
     /// A command without a session (consistency level `None`).
     Loose,
-    /// A request for the group's identity, which includes its number of forced recoveries. The answer also shows
-    /// whether the group has reached this index.
+    /// A request for the group's identity, which includes its recovery number. The answer also shows whether the
+    /// group has reached this index.
     Identify(Index),
 }
 

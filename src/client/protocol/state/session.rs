@@ -53,8 +53,8 @@ pub(crate) enum CloseStage {
     Asked,
 }
 
-/// The id of a session in its group, and the number of forced recoveries that the group has gone through
-/// (`incarnation`).
+/// The id of a session in its group, and the group's recovery number (`incarnation`), which changes with each forced
+/// recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) session: SessionId,

@@ -1,8 +1,8 @@
 //! Defines the requests of a *forced recovery*, in which an operator lets a Raft group continue without its quorum.
 //!
 //! If two recoveries ran at the same time, each could choose a different replica to continue the group. So each run of
-//! the recovery command has a unique number, its *ballot*. A node promises to obey no run with a lower ballot than the
-//! greatest that it has seen. A run takes these steps:
+//! the recovery command has a unique number, its *ballot*. A node that has promised a ballot makes no changes for a run
+//! with a lower one. A run takes these steps:
 //!
 //! ```text
 //!   1  RecoveryPromise            all nodes           promise the ballot
@@ -82,8 +82,9 @@ pub enum RecoveryAction {
     /// A step of a recovery that gives up lost *kept entries* (log entries that are part of the machine's state). The
     /// index is that of the first lost entry. Exists since protocol 8.
     ///
-    /// The step is performed even if the group has a leader. It is refused if the replica knows of a member that still
-    /// has that entry or its effect.
+    /// The step is performed even if the group has a leader. It is refused with `NotLost` if the replica still has that
+    /// entry or its effect, or leads a member that may have either. For `TakeOver`, the replica must also have asked
+    /// the other members for the entry without success.
     StepWithout(Index, RecoverStep),
 }
 

@@ -30,8 +30,8 @@ pub struct ChainLink {
     pub hash: [u8; 16],
 }
 
-/// The effect chain of a replica: a running hash of its state machine's outputs, at the applied index and at some
-/// earlier indexes.
+/// The effect chain of a replica, at the applied index and at some earlier indexes. The chain is a running hash of
+/// everything that the replica's state machine has produced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chain {
     /// The link at the applied index.

@@ -1,6 +1,6 @@
 //! Defines the move counts by which nodes distinguish a moved data directory from the original that it was copied from.
 //!
-//! An operator moves a node by copying its data directory to a new address. Both copies then have the same id (their
+//! An operator may move a node to a new address by copying its data directory. Both copies then have the same id (their
 //! *incarnation*), and both could claim to be the node. So the moves of each directory are counted:
 //!
 //! 1. `margay node move` increments the count in the node's row of the cluster's node table.

@@ -2,7 +2,8 @@
 //!
 //! A new binary whose types differ from the old ones could misread stored data. So each group records the *shape* of
 //! its machine, which is a description of those types, and refuses a binary with an incompatible shape. Groups adopt a
-//! new shape only when it is *in force*: an operator has finalized the upgrade after all nodes have offered that shape.
+//! new shape once it is *in force*. That happens when an operator finalizes an upgrade after all nodes have offered the
+//! shape, or when the machine's first keyspace is created.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
 //! Defines the requests of a *forced recovery*, in which an operator lets a Raft group continue without its quorum.
 //!
 //! If two recoveries ran at the same time, each could choose a different replica to continue the group. So each run of
-//! the recovery command has a unique number, its *ballot*. A node that has promised a ballot makes no changes for a run
-//! with a lower one. A run takes these steps:
+//! the recovery command has a unique number, its *ballot*. A node that has promised a ballot refuses to let a run with
+//! a lower ballot recover a group. A run takes these steps:
 //!
 //! ```text
 //!   1  RecoveryPromise            all nodes           promise the ballot
@@ -77,7 +77,7 @@ impl RecoveryStep {
 pub enum RecoveryAction {
     /// A step that also exists in the older protocol, which has no ballots.
     Step(RecoverStep),
-    /// Deletes the replica if it is set aside, which means that it only retains its data.
+    /// Deletes the replica if it is set aside, which means that it only retains its data. The run's ballot is ignored.
     Drop,
     /// A step of a recovery that gives up lost *kept entries* (log entries that are part of the machine's state). The
     /// index is that of the first lost entry. Exists since protocol 8.

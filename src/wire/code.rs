@@ -120,7 +120,8 @@ codes! {
         NoSpace = 9, "no space";
         /// The request is malformed.
         BadRequest = 10, "malformed request";
-        /// No session has this attachment number on this connection.
+        /// The request names its session by an attachment (a number that is local to a connection), but no session has
+        /// that number on this connection.
         UnknownAttachment = 11, "unknown attachment";
         /// The client has already opened a session with a higher attempt number.
         AttemptTooLow = 12, "a later attempt has replaced this one";

@@ -1,7 +1,7 @@
 //! Encodes and validates the *genesis*, a cluster's initial configuration: its name and its first nodes.
 //!
-//! The cluster id is the 128-bit XXH3 hash of the encoded genesis, little-endian. So the encoding is canonical, and
-//! repeating a bootstrap with the same list of nodes forms the same cluster.
+//! The cluster id is the 128-bit XXH3 hash of the encoded genesis, little-endian. Each genesis has exactly one
+//! (canonical) encoding, so repeating a bootstrap with the same list of nodes forms the same cluster.
 //!
 //! ```text
 //!   0       8         10      12      14     16

@@ -12,7 +12,8 @@
 //!   Detached   │ attachment u32 │ code u16 │ leader u16 │ term u32 │ zero u32 │ ...
 //! ```
 //!
-//! * `term` is the term of the responding replica. If a refusal names a leader, it is the term of that leader hint.
+//! * `term` is the term of the responding replica. If a refusal names a leader (a *leader hint*), the field holds the
+//!   term of that hint instead.
 //! * `index` is the index of the command's log entry, or of the state that a query saw.
 //! * `event counter` is the number of events (notifications from the state machine) that were published to the session
 //!   before the command was applied. The client delivers those events before the response.
@@ -70,7 +71,8 @@ pub struct Attached {
     /// The group's recovery number, which changes when an operator lets the group continue without its quorum.
     pub incarnation: u32,
     /// The maximum number of unacknowledged commands. The leader admits this many sequence numbers, starting at the
-    /// client's `acknowledged_below`. The window is 0 in the response to a `ReaderAttach`.
+    /// first command whose output the client has not acknowledged (`acknowledged_below`). The window is 0 in the
+    /// response to a `ReaderAttach`.
     pub window: u32,
 }
 

@@ -52,7 +52,7 @@ pub enum KeptSays<'a> {
 pub enum Repack {
     /// The member asks for permission. The number is the time of the request, by the member's own clock.
     Asks(u64),
-    /// The leader grants the request that was made at this time.
+    /// The leader grants a request. The number repeats the time from that request's `Asks`.
     Admitted(u64),
     /// The leader does not grant the request for now, for example because another member repacks first.
     Later,

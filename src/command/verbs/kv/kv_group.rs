@@ -59,8 +59,8 @@ pub(super) struct ChangeResult {
 impl KvGroup {
     /// Runs a query, and passes its decoded answer to `read`.
     ///
-    /// The query is sent in a session, because opening a session notifies the machine of a preceding recovery. So the
-    /// query never reads the state from before a recovery.
+    /// The query is sent in a session. If an operator has recovered the group by force, the machine learns of that when
+    /// the session is opened. So the query never reads the state from before the recovery.
     pub(super) fn ask<Q: Query<Kv> + Copy, T>(
         &self,
         query: &Q,
@@ -274,8 +274,9 @@ impl KvGroup {
         self.call(&Listen(true)).ok().map(|_| events)
     }
 
-    /// Commits a transaction, and splits it over several commands if it is too large for one. That happens for the
-    /// largest values that a `map` accepts, because a transaction has more overhead than the command of a `map`.
+    /// Commits a transaction, and splits it over several commands if it is too large for one. `margay kv put` accepts
+    /// any value that fits into one command of a `map`. The largest of them need splitting here, because a transaction
+    /// has more overhead.
     fn commit(&self, txn: &Txn<'_>) -> Result<Result<Committed, Refused>, Failure> {
         if self.takes_callers()? {
             return self.commit_as_owner(txn.clone().into());

@@ -44,7 +44,8 @@ pub(super) const EXPIRED: u8 = 5;
 /// Reports that the command has ended. The message has its wait status.
 pub(super) const ENDED: u8 = 6;
 
-/// The longest interval between two checks of the deadline. The clock also advances while the host is suspended.
+/// The longest interval between two checks of the deadline. One long timeout could end too late, because the deadline's
+/// clock also advances while the host is suspended.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// The pause between two attempts to kill processes that this user may not signal.

@@ -151,8 +151,9 @@ impl Job {
         }
     }
 
-    /// Forwards signals that this process has received to the job's attached processes, unless they got them as members
-    /// of the process group. Returns the ids of the processes that may not be signalled.
+    /// Forwards signals that this process has received to the processes of the job, except for daemons. Skips a process
+    /// that already got the signal as a member of the process group. Returns the ids of the processes that this user
+    /// may not signal.
     pub(crate) fn pass_on(&mut self, signals: &[Signal], caught: &Signals) -> Vec<u64> {
         let (seen, mut attached) = (self.witness.take_seen(caught), self.attached());
         // Signal witnesses first, because a nested `margay lock` queries its witness as soon as it receives a signal.

@@ -2,9 +2,9 @@
 //!
 //! The user's command is in that process group, so it receives Ctrl-C or the signal of `kill %1` directly.
 //! `margay lock` must not forward such a signal, because many programs treat a second signal as an order to stop
-//! without cleaning up. But the kernel does not reveal whether a signal was sent to one process or to its group. The
-//! witness is a member of the group that is not signalled individually, so each signal that it receives went to the
-//! whole group.
+//! without cleaning up. But the kernel does not reveal whether a signal was sent to one process or to its group. So the
+//! witness runs in the same group. No signal is meant for the witness alone, so a signal that it has received is
+//! assumed to have reached the command too.
 
 use super::process_tree::Process;
 use super::signals::Signals;

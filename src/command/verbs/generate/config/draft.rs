@@ -60,8 +60,8 @@ impl Draft {
     /// Checks that the port of the listed nodes differs from the ports of their door and gateway.
     ///
     /// # Errors
-    /// Fails if two of them would listen on the same port, for example because `--nodes` lists the client addresses of
-    /// an etcd.
+    /// Fails if the door or the gateway would listen on the nodes' port, for example because `--nodes` lists the client
+    /// addresses of an etcd.
     pub(super) fn require_own_port(&self) -> Result<(), Failure> {
         let Some(suffix) = self.common_port().map(|it| format!(":{it}")) else {
             return Ok(());

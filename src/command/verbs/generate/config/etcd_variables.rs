@@ -88,8 +88,8 @@ impl<'a> Reader<'a> {
     /// Reads the statement that begins with `first_line`, and consumes the lines that continue it.
     fn read_statement(&mut self, first_line: &str) -> Result<(), String> {
         let mut line = first_line.to_owned();
-        // A trailing backslash continues the line, unless it is part of a comment. `shlex` can split the line in that
-        // case.
+        // A trailing backslash continues the line, unless it is part of a comment. `shlex` tells the two cases apart,
+        // because it fails on an unfinished escape but skips comments.
         while line.ends_with('\\') && shlex::split(&line).is_none() {
             line.pop();
             line.extend(self.is_unit.then_some(' '));

@@ -1,5 +1,5 @@
 //! Translates the settings of an etcd member into settings of Margay and options of its *door*, which is the proxy that
-//! serves etcd's API. Each setting without an equivalent produces a note for the operator.
+//! serves etcd's API. A setting without an equivalent produces a note for the operator, unless its value is false.
 
 use super::draft::Severity;
 use super::etcd_file::Flags;

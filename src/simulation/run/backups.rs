@@ -2,9 +2,10 @@
 //!
 //! A backup of several groups may claim to be *of one moment*: there was an instant at which the committed log of each
 //! group ended at that group's saved checkpoint. To achieve that, each leader appends a checkpoint entry and then
-//! *holds*, which means that it appends nothing more until it is released. The leader also *pins* the checkpoint, so
-//! that the checkpoint stays available for reading. If all leaders report that their holds were unbroken, this file
-//! checks the claim against the commits that the simulator has observed.
+//! *holds*, which means that it appends nothing more. A hold is *unbroken* if it lasts until the operator releases it.
+//! It can also break earlier, for example by a timeout. The leader also *pins* the checkpoint, so that the checkpoint
+//! stays available for reading. If all leaders report that their holds were unbroken, this file checks the claim
+//! against the commits that the simulator has observed.
 //!
 //! ```text
 //!   Prepare ──> Hold, until all are Committed ──> Release, until all are Unbroken ──> check ──> read ──> Drop

@@ -1,9 +1,9 @@
 //! Simulates an operator who runs `margay recover`, which forces groups to continue without their quorum.
 //!
 //! The operator sends the same requests as the real command, and uses the command's own `Decisions` to choose the logs
-//! that are kept. Each attempt has a *ballot*, a number that is higher than those of earlier attempts. Before the
-//! attempt changes a group, all reachable nodes must promise to reject lower ballots. Group 0, the metadata group, is
-//! recovered before the other groups.
+//! that are kept. Each attempt has a *ballot*, a number that is higher than any that the reachable nodes have promised
+//! so far. Before the attempt recovers a group, these nodes must promise to reject lower ballots. Group 0, the metadata
+//! group, is recovered before the other groups.
 
 use crate::network::NetworkSlot;
 use crate::run::terminal::{PAUSE_NS, Terminal};

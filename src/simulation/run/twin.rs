@@ -115,8 +115,8 @@ impl World {
         });
     }
 
-    /// Runs the world until none of the node's replicas of these `groups` is intact any more. Returns the number of
-    /// groups, or fails after `FENCE_TIMEOUT_NS`.
+    /// Runs the world until each of the node's replicas of these `groups` has left `Standing::Intact`, as it does when
+    /// it is fenced. Returns the number of groups, or fails after `FENCE_TIMEOUT_NS`.
     fn require_fences(
         &mut self,
         slot: NetworkSlot,

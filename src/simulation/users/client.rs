@@ -254,8 +254,8 @@ impl Client {
         if offered.is_empty() {
             return;
         }
-        // Some machines keep log entries as part of their state. That is only exercised when log segments fill up, so
-        // each group with such a machine gets an additional session.
+        // Some machines keep log entries as part of their state. That is best tested when log segments fill up, so each
+        // group with such a machine gets an additional session.
         let keepers = || offered.iter().filter(|it| it.1.keeper().is_some());
         if let Some(unused) = keepers().find(|it| self.sessions.iter().all(|own| own.group != it.0))
         {

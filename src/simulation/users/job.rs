@@ -190,8 +190,8 @@ impl Job {
         )
     }
 
-    /// Decides what the answer in `output` means for this job. Refusals at the protocol level do not get here, because
-    /// the operator handles them itself.
+    /// Decides what the answer in `output` means for this job. Refusals at the protocol level do not get here. The
+    /// operator handles them itself, usually by repeating the request.
     pub(crate) fn evaluate(&self, output: &[u8]) -> Verdict {
         match self {
             Self::Bootstrap(node) => match answer_of::<Bootstrap>(output) {

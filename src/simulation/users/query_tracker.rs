@@ -35,7 +35,8 @@ struct PendingQuery {
     /// The number of the session's newest unanswered command when the query was sent, or 0. A query in the session must
     /// see the effect of that command, unless its level is `Causal`.
     issued: SequenceNumber,
-    /// Whether the query was sent to a follower at which its session was reading.
+    /// Whether the session was reading at a follower when the query was sent. Always false at the level
+    /// `BoundedLinearizable`.
     is_at_follower: bool,
 }
 

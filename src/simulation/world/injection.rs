@@ -14,8 +14,8 @@ const MS: u64 = 1_000_000;
 const HOLES_NS: u64 = 6_000 * MS;
 /// The memory limit of a node during a memory shortage.
 const MEMORY_BYTES: u64 = 100_000_000;
-/// The amounts of memory that a node may be using during a shortage. They range from low memory, through full memory
-/// and space for small states only, to exhausted memory.
+/// The amounts of memory that a node may be using during a shortage. In this order, the node then counts as low on
+/// memory, as full, as having space for small states only, and (with the last two amounts) as exhausted.
 const USED_BYTES: [u64; 5] = [85_000_000, 91_000_000, 93_990_000, 95_000_000, 99_000_000];
 
 impl World {

@@ -52,7 +52,7 @@ struct Model {
     rules: Rules,
     /// The log time of the last entry.
     time: LogTime,
-    /// No session's timeout counts from earlier than this time. The first entry of a term raises it.
+    /// No session's timeout counts from earlier than this time. The first entry of a term may raise it.
     floor: LogTime,
     /// The log time at which the latest term began.
     elected: LogTime,

@@ -16,8 +16,9 @@ impl Node {
 
     /// Returns whether the node is serving, has no damaged replica, and could repair one.
     ///
-    /// In addition, each of its replicas must be intact and a member of its group, and must see no membership change in
-    /// progress.
+    /// In addition, each of its replicas must be a member of its group, and must see no membership change in progress.
+    /// Each must also have `Standing::Intact`, which a replica loses, for example, if it has forgotten a vote or an
+    /// entry.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         let votes = |view: ReplicaView<'_>| {

@@ -144,8 +144,8 @@ pub fn log_options() -> LogOptions {
     }
 }
 
-/// Returns the options of `log_options`, but with segments of half the size. Logs then use more segments, and reclaim
-/// them more often.
+/// Returns the options of `log_options`, but with smaller batches, and segments of half the size. Logs then use more
+/// segments, and reclaim them more often.
 #[must_use]
 pub fn small_log_options() -> LogOptions {
     LogOptions {

@@ -5,7 +5,8 @@
 //! the dialing side checks the hello that it gets in response. A connection with an error is closed.
 //!
 //! A *peer* is a shard of another node. If a node refuses a peer of its own cluster because it does not expect that
-//! peer, the two nodes exchange their tables of the cluster's nodes. That is called an *introduction*.
+//! peer, the two nodes may exchange their tables of the cluster's nodes. That is called an *introduction*, and
+//! `Hello::is_introduced` decides whether it happens.
 
 use crate::network::ConnectionNumber;
 use crate::node::input::{Input, OwnedFrame};

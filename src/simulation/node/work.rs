@@ -1,4 +1,5 @@
-//! Counts the work of a simulated shard, for the runs that measure how that work grows with the size of a cluster.
+//! Counts the work of a simulated shard. `run::cores` uses the counts to measure whether the work for one command grows
+//! with the number of shards per node.
 
 use crate::node::input::Input;
 use margay_wire::frame::HEADER_BYTES;

@@ -84,8 +84,8 @@ pub(crate) fn drive(
 /// Divides the load among the threads. Clients are assigned to groups round-robin across all threads, so each group
 /// gets as many clients as it would with one thread.
 fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
-    // The leaders are needed only for the check that sends commands twice. Other runs skip the lookup, because asking a
-    // node that is down takes seconds.
+    // The leaders are needed only for the check that sends commands twice. A run that is not checked skips the lookup,
+    // because asking a node that is down takes seconds.
     let leaders = options.is_checked().then(|| cluster.leaders());
     let members = |group| Members {
         leader: leaders.as_ref().and_then(|it| it.get(&group).copied()),

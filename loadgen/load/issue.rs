@@ -151,8 +151,9 @@ impl Worker<'_> {
         if state.session.is_none() {
             return false;
         }
-        // A read from the leader asks for the session's own command count and hash. With other values of `--read-from`,
-        // it asks for the group's total command count, outside the session.
+        // On `bench`, a read from the leader asks for the session's own command count and hash. With other values of
+        // `--read-from`, it asks for the group's total command count, outside the session. On `map` and `kv`,
+        // `KeyLoad::read` replaces the operation with the read of a key.
         let is_of_session = self.options.readers() == Readers::Leader;
         let question = Question {
             session: is_of_session.then_some(state.key),

@@ -165,8 +165,8 @@ impl KeyLoad {
         Some(())
     }
 
-    /// Issues a read for a client. Returns `None` if the phase has no key left for the client. The operation in
-    /// `question` is overwritten, and outside `Phase::Load` the read is always linearizable.
+    /// Issues a read for a client. Returns `None` if the phase has no key left for the client. The caller's
+    /// `question.operation` is ignored. Outside `Phase::Load`, the read is always linearizable.
     pub(crate) fn read(
         &mut self,
         client: usize,

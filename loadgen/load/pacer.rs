@@ -187,9 +187,9 @@ impl Pacer {
     pub(crate) fn on_issued(&mut self) {
         let send = self.queue.pop_front();
         let intended_ns = send.expect("what is issued was due").intended_ns;
-        // After the generator has stalled, more sends may be due than the clients can accept. Without the stall, the
-        // clients would have become ready earlier by the length of the oversleep. Move the ready time back by that
-        // much, so that the delay counts as the generator's lateness.
+        // After the generator has stalled, more sends may be due than the clients can accept. Had the generator woken
+        // on time, the clients would have become ready `overslept_ns` earlier. Move the ready time back by that much,
+        // so that the delay counts as the generator's lateness.
         let overslept_ns = self.woke_ns.saturating_sub(intended_ns);
         self.unflushed.push(Departure {
             intended_ns,

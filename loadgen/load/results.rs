@@ -126,8 +126,9 @@ impl LoadResult {
         }
     }
 
-    /// Adds the verdict (whether the measurement is valid) to the report, and saves the report in `out`, even if the
-    /// run has failed. Returns the run's failure, if any, and otherwise the result of saving.
+    /// Adds the verdict to the report, and saves the report in `out`, even if the run has failed. The verdict says
+    /// whether the measurement is valid, and whether the generator or its host limited it. Returns the run's failure,
+    /// if any, and otherwise the result of saving.
     pub(crate) fn conclude(
         &self,
         report: &mut Report,

@@ -1,8 +1,9 @@
-//! Prints results and *stages*, which are the lines that report each completed step of a run.
+//! Prints the final result of a subcommand, and its *stages*. A stage is any text that reports on a run as it proceeds,
+//! such as a completed step, a warning or a table of latencies.
 //!
-//! Results go to standard output. With table output, stages go there too. With JSON output they go to standard error,
-//! so that standard output contains only the JSON object. On a terminal, an additional progress line is overwritten in
-//! place. That line is not written to a pipe or a file.
+//! The result goes to standard output. With table output, stages go there too. With JSON output they go to standard
+//! error, so that standard output contains only the JSON object. On a terminal, an additional progress line is
+//! overwritten in place. That line is not written to a pipe or a file.
 
 use crate::failure::Failure;
 use crate::options::Output;
@@ -45,8 +46,8 @@ impl Console {
         self.output
     }
 
-    /// Prints the line of a completed stage, unless stages are turned off. Write errors are ignored, because a reader
-    /// that closed the pipe needs no more lines.
+    /// Prints a stage, unless stages are turned off. Write errors are ignored, because a reader that closed the pipe
+    /// needs no more lines.
     pub(crate) fn print_stage(self, line: &str) {
         if self.has_stages {
             self.print(&format!("{line}\n"));

@@ -31,7 +31,7 @@ pub(crate) enum Exit {
     /// The correctness check failed, or a result violates a limit that the user set.
     ConditionFalse = 10,
     /// The measurement is invalid or inconclusive, for example because the generator was too slow and distorted the
-    /// latencies.
+    /// latencies. The report of such a run is still produced.
     Invalid = 11,
 }
 

@@ -109,7 +109,7 @@ pub(crate) struct Report {
     pub(crate) settings: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) write_time: Option<WriteTime>,
-    /// The error of the first failed call, in a run against etcd's API.
+    /// The first reason that the server gave for a failed call, in a run against etcd's API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<String>,
 }
@@ -251,11 +251,12 @@ pub(crate) struct CheckReport {
     pub(crate) index: u64,
     /// How many replicas were compared, in the group where the fewest were compared.
     pub(crate) replicas: usize,
-    /// How many members the group of `replicas` has. Members that were not compared did not answer.
+    /// The number of members of the group in which the fewest replicas were compared. Members that were not compared
+    /// did not answer.
     pub(crate) members: usize,
     /// The replicas' effect chain at `index`. The effect chain is a running hash of the results of applying the log.
     pub(crate) effect_chain: String,
-    /// How many commands were deliberately sent twice, to check that both copies return the same output.
+    /// How many commands were deliberately sent twice and had the outputs of both copies compared.
     pub(crate) repeated: u64,
 }
 
@@ -280,7 +281,7 @@ pub(crate) struct GeneratorReport {
     pub(crate) waited_count: u64,
     /// How many operations were never sent, because no client became free within `--patience` or before the run ended.
     pub(crate) unsent_count: u64,
-    /// How many responses refused a command temporarily. The client retries each of these commands.
+    /// How many responses refused a command. If the refusal is temporary, the client sends the command again.
     pub(crate) refused_count: u64,
 }
 

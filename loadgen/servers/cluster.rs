@@ -43,7 +43,8 @@ const POLLS_MAX: usize = 600;
 /// which takes minutes on a shared disk.
 const FILLING_POLLS_MAX: usize = 8 * POLLS_MAX;
 
-/// A poll finds the nodes quiet if together they wrote fewer bytes than this since the previous poll.
+/// If the nodes together wrote fewer bytes than this since the previous poll, that poll counts as quiet: the nodes are
+/// assumed not to be filling spare segments.
 const QUIET_BYTES: u64 = 64 << 10;
 
 /// The number of consecutive polls that must stay below `QUIET_BYTES`: half a second.

@@ -96,7 +96,8 @@ impl FaultInjector {
                         "no running node was found in that role before the measured time ended",
                     ));
             }
-            // No node may have the role yet, for example during an election. The fault is retried at the next call.
+            // It is possible that no node has the role yet, for example during an election. The fault is then retried
+            // at the next call.
             let Some((led_count, node)) = victim else {
                 break;
             };

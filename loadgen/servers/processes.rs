@@ -330,8 +330,8 @@ fn settings(nodes: &Nodes) -> Vec<String> {
     [vec![CORES.to_owned()], nodes.arguments()].concat()
 }
 
-/// Returns a `Command` for the server program. With `--parent`, the child is terminated when this process ends, even if
-/// this process is killed.
+/// Returns a `Command` for the server program. The command passes `--parent`, so that the child is terminated when this
+/// process ends, even if this process is killed.
 ///
 /// The kernel ties the child to the *thread* that spawns it, so spawn the command on the main thread.
 fn server_command(program: &Path, variables: &[(&str, OsString)]) -> Command {

@@ -5,7 +5,7 @@
 //! has the same values, limits and error messages as its option.
 
 use crate::failure::{Exit, Failure};
-use crate::options::{Arguments, Sweep, Verb};
+use crate::options::{Arguments, LoadgenCommand, Sweep};
 use clap::parser::ValueSource;
 use clap::{Arg, CommandFactory, Parser};
 use std::ffi::OsString;
@@ -55,7 +55,7 @@ const HELP_COLUMNS: usize = 90;
 
 /// Returns the subcommand with its validated options. Exits the process if the user asks for help, or if clap cannot
 /// parse the arguments.
-pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Verb, Failure> {
+pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Failure> {
     let command = Arguments::command().mut_subcommands(|verb| verb.mut_args(wrap_help));
     let matches = command.get_matches_from(&arguments);
     let mut workload = None;
@@ -78,20 +78,20 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Verb, Failure> {
     }
     let verb = Arguments::parse_from(arguments).verb;
     let validity = match &verb {
-        Verb::Run(run) => run.validate(),
-        Verb::Sweep(Sweep { steps, run }) => run
+        LoadgenCommand::Run(run) => run.validate(),
+        LoadgenCommand::Sweep(Sweep { steps, run }) => run
             .require_no_run_only_options()
             .and(steps.check_first_rate(run.rate))
             .and(run.validate()),
-        Verb::Tune(tune) => tune
+        LoadgenCommand::Tune(tune) => tune
             .run
             .require_no_run_only_options()
             .and(tune.run.validate()),
-        Verb::Etcd(etcd) => etcd
+        LoadgenCommand::Etcd(etcd) => etcd
             .load
             .validate()
             .and(etcd.steps.check_first_rate(etcd.load.rate)),
-        Verb::Compare(_) | Verb::Report(_) | Verb::Floor(_) => Ok(()),
+        LoadgenCommand::Compare(_) | LoadgenCommand::Report(_) | LoadgenCommand::Floor(_) => Ok(()),
     };
     match (
         validity.map_err(|text| Failure::new(Exit::Usage, text)),
@@ -184,14 +184,14 @@ fn argument(key: &str, value: &Value) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    fn typed(line: &str) -> Result<Verb, Failure> {
+    fn typed(line: &str) -> Result<LoadgenCommand, Failure> {
         parse(line.split(' ').map(OsString::from).collect())
     }
 
     #[test]
     fn the_command_line_wins_over_the_file_and_the_file_over_defaults() {
         let line = "loadgen run --rate 7 --level causal --workload read-mostly";
-        let Ok(Verb::Run(run)) = typed(line) else {
+        let Ok(LoadgenCommand::Run(run)) = typed(line) else {
             panic!("it makes sense")
         };
         assert_eq!(

@@ -50,7 +50,7 @@ mod tls;
 
 use failure::Failure;
 use host::floor;
-use options::Verb;
+use options::LoadgenCommand;
 use std::process::ExitCode;
 
 /// The global allocator. mimalloc is fast for many short-lived buffers that one thread allocates and frees.
@@ -60,19 +60,19 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     let verb = command_line::parse(std::env::args_os().collect());
     let done = verb.and_then(|verb| match &verb {
-        Verb::Run(options) => match options.sides() {
+        LoadgenCommand::Run(options) => match options.sides() {
             Some(sides) => studies::pair::execute(options, &sides),
             None => run::run(options),
         },
-        Verb::Sweep(options) => studies::sweep::execute(options),
-        Verb::Tune(options) => tune::execute(options),
-        Verb::Compare(options) => studies::compare::execute(options),
-        Verb::Report(options) => studies::page::execute(options),
-        Verb::Floor(options) => {
+        LoadgenCommand::Sweep(options) => studies::sweep::execute(options),
+        LoadgenCommand::Tune(options) => tune::execute(options),
+        LoadgenCommand::Compare(options) => studies::compare::execute(options),
+        LoadgenCommand::Report(options) => studies::page::execute(options),
+        LoadgenCommand::Floor(options) => {
             stop::exit_on_signal_as_init();
             floor::execute(options)
         }
-        Verb::Etcd(options) => etcd::execute(options),
+        LoadgenCommand::Etcd(options) => etcd::execute(options),
     });
     match done {
         Ok(()) => ExitCode::SUCCESS,

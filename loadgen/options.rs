@@ -1,4 +1,4 @@
-//! Defines the subcommands (`Verb`) and their options, and rejects options that contradict each other.
+//! Defines the subcommands (`LoadgenCommand`) and their options, and rejects options that contradict each other.
 //!
 //! A *pair* is an A/B comparison: two server programs or two sets of settings, its *sides*, are measured in alternating
 //! runs. The *check* verifies that each command was applied exactly once and that the replicas agree.
@@ -50,12 +50,12 @@ Exit codes:
 #[command(name = "loadgen", version, disable_help_subcommand = true, after_help = EXIT_CODES)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    pub(crate) verb: Verb,
+    pub(crate) verb: LoadgenCommand,
 }
 
 /// The verb.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum LoadgenCommand {
     Run(Run),
     Sweep(Sweep),
     Tune(Tune),
@@ -511,13 +511,13 @@ mod tests {
             .map_err(|error| error.kind())?
             .verb
         {
-            Verb::Run(run) => Ok(run),
-            Verb::Sweep(_)
-            | Verb::Tune(_)
-            | Verb::Compare(_)
-            | Verb::Report(_)
-            | Verb::Floor(_)
-            | Verb::Etcd(_) => {
+            LoadgenCommand::Run(run) => Ok(run),
+            LoadgenCommand::Sweep(_)
+            | LoadgenCommand::Tune(_)
+            | LoadgenCommand::Compare(_)
+            | LoadgenCommand::Report(_)
+            | LoadgenCommand::Floor(_)
+            | LoadgenCommand::Etcd(_) => {
                 unreachable!("`run` was typed")
             }
         }

@@ -204,7 +204,10 @@ pub(crate) fn prepare(
 /// Prints the server's version and the host. Also warns about unoptimised builds, so that the user does not have to
 /// wait for the end of the run to learn that it is useless as a measurement.
 fn print_header(console: Console, version: &str, host: &Host) {
-    console.print_stage(&report_text::head(&ServerVersion::parse(version), host));
+    console.print_stage(&report_text::header_line(
+        &ServerVersion::parse(version),
+        host,
+    ));
     if let Some(warning) = build::warning(&build::unoptimised(version)) {
         console.print_stage(&format!(
             "note    this is not a valid measurement: {warning}"

@@ -77,7 +77,7 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
     warn_of_flaws(machines);
     security
         .as_deref()
-        .map_or(Ok(()), |it| secure(it, &shards))?;
+        .map_or(Ok(()), |it| start_tls_threads(it, &shards))?;
     review_polling(&mut config, &shards);
     watch_memory(&config, &shards)?;
     let (limits, reserved) = (resource_limits::process_limits(), config.http_descriptors());
@@ -85,7 +85,7 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
     // Open the HTTP port before the first disk write, so that it answers probes even if the disk hangs.
     let monitor = monitor(&config, security.as_deref(), &shards, shares.clients_max)?;
     let (disk, driver) = disk::prepare(&config)?;
-    let [boot_id, seed, secret] = draw()?;
+    let [boot_id, seed, secret] = random_numbers()?;
     let boot_id = ProcessLife::new(boot_id);
     let plan = BootPlan {
         log: LogOptions {
@@ -180,7 +180,7 @@ fn warn_of_flaws(machines: &Registry) {
 }
 
 /// Starts the threads that perform TLS handshakes and reload renewed certificates.
-fn secure(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
+fn start_tls_threads(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
     let (handshakes, shards) = (Arc::downgrade(&security.handshakes), shards.to_vec());
     let started = thread::Builder::new()
         .name("handshakes".to_owned())
@@ -196,7 +196,7 @@ fn secure(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeE
 }
 
 /// Returns the TLS policy of the HTTP port, or `None` if the port has no TLS.
-fn protection(config: &Config, security: &Security) -> Option<HttpTlsPolicy> {
+fn http_tls_policy(config: &Config, security: &Security) -> Option<HttpTlsPolicy> {
     let http = config.security.as_ref()?.http;
     Some(HttpTlsPolicy {
         store: Arc::clone(&security.store),
@@ -221,7 +221,7 @@ fn monitor(
             clients_max,
             describe: describe_cluster,
             refuses_other_hosts: config.refuses_other_hosts,
-            tls: security.and_then(|it| protection(config, it)),
+            tls: security.and_then(|it| http_tls_policy(config, it)),
         })
     };
     config.http_listen.map(start).transpose()
@@ -277,14 +277,14 @@ impl BootPlan {
                 };
                 let node = prepare(&environment.disk, &self.data, process, self.log)
                     .await
-                    .map_err(|error| not_booted(&error))?;
+                    .map_err(|error| boot_failure(&error))?;
                 publisher.publish(&node.manifest);
                 (node.manifest, Some(node.files))
             }
             ShardRole::Other(Some(manifest)) => (manifest, None),
             ShardRole::Other(None) => {
                 // Shard 0 reports its error and asks the other shards to stop, which ends this pause early.
-                let _ = environment.disk.pause(STOP_AWAITED).await;
+                let _ = environment.disk.pause(STOP_REQUEST_TIMEOUT).await;
                 return Err(RuntimeError::Core {
                     message: "the first shard of this node did not start".to_owned(),
                     code: Code::ShardFailed,
@@ -297,7 +297,7 @@ impl BootPlan {
         };
         let restored = boot(&environment.disk, place, (manifest, files), self.log)
             .await
-            .map_err(|error| not_booted(&error))?;
+            .map_err(|error| boot_failure(&error))?;
         require_descriptors(
             restored.log.listed_segments(),
             self.log.segments_max,
@@ -351,10 +351,10 @@ enum ShardRole {
 }
 
 /// How long a shard waits for the request to stop after shard 0 has failed to start.
-const STOP_AWAITED: Duration = Duration::from_secs(10);
+const STOP_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Converts the error of a shard that could not start to the error that the node reports.
-fn not_booted(error: &BootError) -> RuntimeError {
+fn boot_failure(error: &BootError) -> RuntimeError {
     let code = match error {
         BootError::Storage(error) | BootError::Recovery(RecoveryError::Storage(error)) => {
             match refused_file(error) {
@@ -464,7 +464,7 @@ fn facts(
 
 /// Returns three random numbers from the kernel: the boot id (which identifies this run of the process), the seed for
 /// election timeouts, and the secret from which the ids of new logs are derived.
-fn draw() -> Result<[u64; 3], RuntimeError> {
+fn random_numbers() -> Result<[u64; 3], RuntimeError> {
     let mut bytes = [[0; 8]; 3];
     let wanted = bytes.as_flattened_mut();
     getrandom(wanted, GetRandomFlags::empty()).map_err(|error| RuntimeError::Kernel {

@@ -36,7 +36,7 @@ pub(super) struct CallDriver<'a> {
     /// One entry for each further operation that may begin: the index in `links` of the connection that it will use.
     free: VecDeque<usize>,
     keys: Keys,
-    space: &'a mut QuotaGuard,
+    quota_guard: &'a mut QuotaGuard,
     answers: AnswerChecker<'a>,
     buffer: Vec<u8>,
     /// The time of the last outcome, or the time at which an operation began while none was in flight, whichever is
@@ -49,14 +49,14 @@ impl<'a> CallDriver<'a> {
         options: &'a Etcd,
         route: &Route,
         ledger: &'a mut Ledger,
-        space: &'a mut QuotaGuard,
+        quota_guard: &'a mut QuotaGuard,
         stop: &'a StopFlag,
     ) -> Result<Self, Failure> {
         let count = usize::from(options.connections);
         let links = (0..count).map(|it| Link::connect(route, it)?.into_nonblocking());
-        space.on_status(None, 0);
+        quota_guard.on_status(None, 0);
         Ok(Self {
-            space,
+            quota_guard,
             options,
             stop,
             links: links.collect::<Result<_, _>>()?,
@@ -94,7 +94,7 @@ impl<'a> CallDriver<'a> {
     /// store too close to its quota.
     pub(super) fn begin(&mut self, job: Job, began_ns: u64) -> Result<(), Failure> {
         if !matches!(job, Job::Get(_) | Job::ReadBack(_)) {
-            self.space
+            self.quota_guard
                 .try_write()
                 .map_err(|it| it.with("endpoint", self.links[0].address()))?;
         }
@@ -225,7 +225,7 @@ impl<'a> CallDriver<'a> {
     pub(super) fn turn(&mut self, until_ns: u64) -> Result<Vec<Outcome>, Failure> {
         self.stop.check()?;
         if self
-            .space
+            .quota_guard
             .try_begin_poll(now_ns(), self.in_flight_count() as u64)
         {
             self.links[0]
@@ -276,9 +276,9 @@ impl<'a> CallDriver<'a> {
         let deliver = |call, event: CallEvent<'_>| match call {
             Some(call) => self
                 .free
-                .extend(self.answers.take(call, event).then_some(at)),
+                .extend(self.answers.on_event(call, event).then_some(at)),
             None => self
-                .space
+                .quota_guard
                 .on_status(event.decoded().ok().as_ref(), now_ns()),
         };
         self.links[at].receive(&mut self.buffer, deliver)?;

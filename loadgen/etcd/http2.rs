@@ -58,7 +58,7 @@ struct Stream<Tag> {
     tag: Tag,
     stays_open: bool,
     received: Vec<u8>,
-    taken_bytes: u32,
+    consumed_window_bytes: u32,
 }
 
 /// The protocol state of one connection. The caller gives each call a `Tag`, which is passed back with the call's
@@ -70,7 +70,7 @@ pub(super) struct Connection<Tag> {
     /// The frames that are held back, in order, until the server enlarges the connection's send window.
     held: VecDeque<Vec<u8>>,
     window_bytes: usize,
-    taken_bytes: u32,
+    consumed_window_bytes: u32,
     /// The received bytes of a frame that is not complete yet.
     partial: Vec<u8>,
     has_server_preface: bool,
@@ -90,13 +90,13 @@ fn write_frame(out: &mut Vec<u8>, (kind, flags, id): Head, payload: &[u8]) {
 
 /// Counts received bytes against the window of stream `id` (0 for the connection). Sends `WINDOW_UPDATE` once more than
 /// half of the window is used.
-fn consume_window(taken_bytes: &mut u32, bytes: u32, id: u32, out: &mut Vec<u8>) {
-    *taken_bytes += bytes;
-    if *taken_bytes > WINDOW_BYTES / 2 {
+fn consume_window(consumed_window_bytes: &mut u32, bytes: u32, id: u32, out: &mut Vec<u8>) {
+    *consumed_window_bytes += bytes;
+    if *consumed_window_bytes > WINDOW_BYTES / 2 {
         write_frame(
             out,
             (WINDOW_UPDATE, 0, id),
-            &std::mem::take(taken_bytes).to_be_bytes(),
+            &std::mem::take(consumed_window_bytes).to_be_bytes(),
         );
     }
 }
@@ -123,7 +123,7 @@ impl<Tag: Copy> Connection<Tag> {
             out,
             held: VecDeque::new(),
             window_bytes: FIRST_WINDOW_BYTES as usize,
-            taken_bytes: 0,
+            consumed_window_bytes: 0,
             partial: Vec::new(),
             has_server_preface: false,
             next_id: 1,
@@ -164,7 +164,7 @@ impl<Tag: Copy> Connection<Tag> {
                 tag,
                 stays_open,
                 received: Vec::new(),
-                taken_bytes: 0,
+                consumed_window_bytes: 0,
             },
         );
         bytes.clear();
@@ -244,7 +244,7 @@ impl<Tag: Copy> Connection<Tag> {
                 id => self.on_stream_frame((kind, flags, id), payload, &mut deliver),
             }
             consume_window(
-                &mut self.taken_bytes,
+                &mut self.consumed_window_bytes,
                 len * u32::from(kind == DATA),
                 0,
                 &mut self.out,
@@ -300,7 +300,7 @@ impl<Tag: Copy> Connection<Tag> {
         }
         if kind == DATA {
             stream.received.extend(payload);
-            consume_window(&mut stream.taken_bytes, len, id, &mut self.out);
+            consume_window(&mut stream.consumed_window_bytes, len, id, &mut self.out);
             while stream.stays_open
                 && let Some(message) = first_message(&stream.received)
             {

@@ -5,7 +5,7 @@
 //! reported.
 
 use super::http2::CallEvent;
-use super::keys::origin;
+use super::keys::decode_value_header;
 use super::ledger::{CheckResult, Ledger};
 use super::messages::{
     self, LeaseResponse, PutResponse, RangeResponse, TxnResponse, WatchResponse,
@@ -68,7 +68,7 @@ pub(super) struct AnswerChecker<'a> {
 impl AnswerChecker<'_> {
     /// Handles the response or the failure of a call. Returns whether this completes the call's operation, which is
     /// never the case for a watcher.
-    pub(super) fn take(&mut self, call: Call, event: CallEvent<'_>) -> bool {
+    pub(super) fn on_event(&mut self, call: Call, event: CallEvent<'_>) -> bool {
         let before = self.follow_ups.len();
         let verdict = match event {
             CallEvent::Message(bytes) => self
@@ -165,8 +165,9 @@ impl AnswerChecker<'_> {
                     pair.mod_revision
                 ));
             }
-            self.outcomes
-                .extend(origin(&pair.value).map(|(_, began_ns)| Outcome::Seen(began_ns)));
+            self.outcomes.extend(
+                decode_value_header(&pair.value).map(|(_, began_ns)| Outcome::Seen(began_ns)),
+            );
         }
         verdict
     }

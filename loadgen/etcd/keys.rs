@@ -101,7 +101,7 @@ impl Keys {
 }
 
 /// Returns the key number and the start time of the put, which are stored at the beginning of a value.
-pub(super) fn origin(value: &[u8]) -> Option<(u32, u64)> {
+pub(super) fn decode_value_header(value: &[u8]) -> Option<(u32, u64)> {
     let (key, rest) = value.split_first_chunk()?;
     Some((
         u32::from_le_bytes(*key),

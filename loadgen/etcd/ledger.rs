@@ -9,7 +9,7 @@
 //! * A watcher receives rising revisions (checked in `jobs`), and one event for each put (checked in `round`).
 //! * At the end, each key has the value of its last write. A key that was written with a lease is gone.
 
-use super::keys::origin;
+use super::keys::decode_value_header;
 use super::messages::KeyValue;
 use crate::plan::etcd::{Etcd, Op};
 use std::collections::BTreeMap;
@@ -132,7 +132,7 @@ impl Ledger {
 
     /// Checks the response to a read. `floor` is the lowest revision that the key may have.
     pub(super) fn on_read(&mut self, key: u32, floor: u64, pair: Option<&KeyValue>) -> CheckResult {
-        let found = pair.and_then(|it| Some((it.mod_revision, origin(&it.value)?)));
+        let found = pair.and_then(|it| Some((it.mod_revision, decode_value_header(&it.value)?)));
         let Some((revision, (_, began_ns))) = found.filter(|(_, (own, _))| *own == key) else {
             return Err(format!("key {key} is missing, or has the value of another"));
         };
@@ -145,7 +145,7 @@ impl Ledger {
     /// Checks the final read of a key, after all writes have ended.
     pub(super) fn on_read_back(&mut self, key: u32, pair: Option<&KeyValue>) -> CheckResult {
         let known = self.keys[key as usize];
-        let found = pair.map(|it| (it.mod_revision, origin(&it.value)));
+        let found = pair.map(|it| (it.mod_revision, decode_value_header(&it.value)));
         let expected = (!self.are_leased).then_some((known.revision, Some((key, known.began_ns))));
         match (known.is_unsure, self.are_leased) {
             (true, true) => Ok(()),

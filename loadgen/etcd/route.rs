@@ -58,7 +58,7 @@ fn config(files: &TlsFiles) -> Result<ClientConfig, Failure> {
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(tls_failure)?.with_root_certificates(roots);
-    match &files.own {
+    match &files.client_identity {
         Some((certificate, path)) => {
             let key = PrivateKeyDer::from_pem_file(path)
                 .map_err(|it| tls_failure(it).with("key", path.display()))?;

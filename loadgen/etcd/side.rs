@@ -25,7 +25,7 @@ pub(super) struct Side<'a> {
     stop: &'a StopFlag,
     version: String,
     ledger: Ledger,
-    space: QuotaGuard,
+    quota_guard: QuotaGuard,
     pub(super) reports: Vec<Report>,
     /// The number of answers that `--check` has verified. `None` until the final check has passed.
     pub(super) checked: Option<u64>,
@@ -52,11 +52,11 @@ impl<'a> Side<'a> {
             let reported = Link::metric(&route, "etcd_server_quota_backend_bytes");
             status.quota_bytes = reported.map_or(0, rounded);
         }
-        let space = QuotaGuard::new(&status, options.quota, Keys::new(options).mean_bytes());
+        let quota_guard = QuotaGuard::new(&status, options.quota, Keys::new(options).mean_bytes());
         console.print_stage(&format!(
             "store    {} uses {}",
             route.addresses[0],
-            space.text()
+            quota_guard.text()
         ));
         if status.quota_bytes == 0 && options.quota.is_none() {
             console.print_stage(
@@ -70,7 +70,7 @@ impl<'a> Side<'a> {
             stop,
             version,
             ledger: Ledger::new(options),
-            space,
+            quota_guard,
             reports: Vec::new(),
             checked: None,
         })
@@ -174,7 +174,7 @@ impl<'a> Side<'a> {
             options,
             &self.route,
             &mut self.ledger,
-            &mut self.space,
+            &mut self.quota_guard,
             self.stop,
         )
     }

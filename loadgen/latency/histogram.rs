@@ -29,7 +29,7 @@ pub(crate) struct SecondSummary {
     /// The rate of answered operations, per second.
     pub(crate) per_s: f64,
     /// The tail latencies of the second. `None` if no measured operation was answered in it.
-    pub(crate) longest: Option<TailLatency>,
+    pub(crate) tail_latency: Option<TailLatency>,
 }
 
 /// The tail latencies of one second, over reads and writes together.
@@ -229,9 +229,9 @@ impl Recorder {
         {
             // If an outage lasts until the end of the run, the delayed answers arrive in this remainder. Show their
             // latency in the last second.
-            if let (Some(rest), Some(last)) = (self.longest(), self.seconds.last_mut()) {
-                let longest = last.longest.get_or_insert(rest);
-                longest.max_us = longest.max_us.max(rest.max_us);
+            if let (Some(rest), Some(last)) = (self.tail_latency(), self.seconds.last_mut()) {
+                let tail_latency = last.tail_latency.get_or_insert(rest);
+                tail_latency.max_us = tail_latency.max_us.max(rest.max_us);
             }
             self.end_interval(rest_ns);
         }
@@ -244,7 +244,7 @@ impl Recorder {
 
     /// Returns the tail latencies of the current second. Returns `None` for a second without answers, even if
     /// operations were given up in it, so that an outage shows as a gap.
-    fn longest(&self) -> Option<TailLatency> {
+    fn tail_latency(&self) -> Option<TailLatency> {
         let mut both = self.writes.second.clone();
         both.add(&self.reads.second)
             .expect("both have the same bounds");
@@ -264,7 +264,7 @@ impl Recorder {
         self.seconds.push(SecondSummary {
             second: self.seconds.len() as u64 + 1,
             per_s: self.done() as f64 * SECOND_NS as f64 / length_ns as f64,
-            longest: self.longest(),
+            tail_latency: self.tail_latency(),
         });
         self.end_interval(length_ns);
     }
@@ -473,8 +473,8 @@ mod tests {
         recorder.on_time(2 * SECOND_NS);
         recorder.record(Kind::Write, 2 * SECOND_NS);
         recorder.finish(2 * SECOND_NS + 1);
-        let longest = recorder.seconds().iter().map(|it| it.longest);
-        let longest: Vec<_> = longest.map(|it| Some(it?.max_us >= 2e6)).collect();
-        assert_eq!(longest, [None, Some(true)]);
+        let tail_latency = recorder.seconds().iter().map(|it| it.tail_latency);
+        let tail_latency: Vec<_> = tail_latency.map(|it| Some(it?.max_us >= 2e6)).collect();
+        assert_eq!(tail_latency, [None, Some(true)]);
     }
 }

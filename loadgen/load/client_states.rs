@@ -133,12 +133,16 @@ impl ClientState {
     }
 
     /// Returns the identity of this client's command with the given sequence number and log index, for the checker.
-    pub(crate) fn position(&self, sequence: SequenceNumber, index: Index) -> CommandPosition {
+    pub(crate) fn position(
+        &self,
+        sequence: SequenceNumber,
+        register_slot: Index,
+    ) -> CommandPosition {
         CommandPosition {
             group: self.group,
             session: self.session.unwrap_or_default(),
             sequence,
-            index,
+            index: register_slot,
         }
     }
 
@@ -172,7 +176,7 @@ impl ClientStates {
             scratch: Vec::new(),
         };
         for client in 0..states.clients.len() {
-            states.index(client);
+            states.register_slot(client);
         }
         states
     }
@@ -193,10 +197,10 @@ impl ClientStates {
             reads: state.reads,
             ..ClientState::new(key, state.group, capacity)
         };
-        self.index(client);
+        self.register_slot(client);
     }
 
-    fn index(&mut self, client: usize) {
+    fn register_slot(&mut self, client: usize) {
         let slot = self.clients[client].key.slot();
         if self.by_slot.len() <= slot {
             self.by_slot.resize(slot + 1, usize::MAX);
@@ -279,18 +283,18 @@ impl ClientStates {
             Completion::Command {
                 session,
                 sequence,
-                index,
+                index: register_slot,
                 outcome,
             } => {
                 if let Some(client) = self.client(session) {
-                    self.on_command(client, sequence, index, outcome, now_ns);
+                    self.on_command(client, sequence, register_slot, outcome, now_ns);
                 }
             }
             Completion::Query {
                 query,
-                index,
+                index: register_slot,
                 outcome,
-            } => self.on_query(query, index, outcome, now_ns),
+            } => self.on_query(query, register_slot, outcome, now_ns),
             Completion::Opened { session, id } => {
                 if let Some(client) = self.client(session) {
                     self.clients[client].session = Some(id);
@@ -329,19 +333,19 @@ impl ClientStates {
         &mut self,
         client: usize,
         sequence: SequenceNumber,
-        index: Index,
+        register_slot: Index,
         outcome: Outcome<'_>,
         now_ns: u64,
     ) {
         let state = &mut self.clients[client];
         let issued_ns = state.writes_ns.pop_front();
         let issued_ns = issued_ns.expect("a command completes after it was issued");
-        state.seen = state.seen.max(index);
+        state.seen = state.seen.max(register_slot);
         self.free.push(client);
         if let Some(keys) = &mut self.keys {
             state.chain.advance(&[]);
             let (position, result) = (
-                state.position(sequence, index),
+                state.position(sequence, register_slot),
                 keys.on_put(client, outcome),
             );
             return self.on_key(Kind::Write, position, result, (issued_ns, now_ns));
@@ -354,7 +358,7 @@ impl ClientStates {
                 Ok(false) => {}
                 Err(violation) => self
                     .check
-                    .on_violation(state.position(sequence, index), violation),
+                    .on_violation(state.position(sequence, register_slot), violation),
             }
             self.errors.writes += u64::from(self.is_measured(issued_ns));
             return;
@@ -366,13 +370,19 @@ impl ClientStates {
             state.chain.advance(&self.scratch);
         }
         if let Outcome::Done(output) = outcome {
-            let position = state.position(sequence, index);
+            let position = state.position(sequence, register_slot);
             self.check.on_output(position, state.chain, output);
             if !self.reads_session
                 && let Ok(appended) = Appended::decode(output)
             {
                 let total = appended.total.get();
-                self.note_seen(position.group, ObservedTotal { index, total });
+                self.note_seen(
+                    position.group,
+                    ObservedTotal {
+                        index: register_slot,
+                        total,
+                    },
+                );
             }
             self.record(Kind::Write, (issued_ns, now_ns));
         } else {
@@ -380,14 +390,20 @@ impl ClientStates {
         }
     }
 
-    fn on_query(&mut self, query: QueryKey, index: Index, outcome: Outcome<'_>, now_ns: u64) {
+    fn on_query(
+        &mut self,
+        query: QueryKey,
+        register_slot: Index,
+        outcome: Outcome<'_>,
+        now_ns: u64,
+    ) {
         let found = self.reads.get_mut(query.slot()).and_then(Option::take);
         let Some(read) = found else { return };
         let state = &mut self.clients[read.client];
         state.reads -= 1;
         self.free.push(read.client);
         if let Some(keys) = &mut self.keys {
-            let position = state.position(SequenceNumber::new(state.issued), index);
+            let position = state.position(SequenceNumber::new(state.issued), register_slot);
             let result = keys.on_read(read.key_read, outcome);
             return self.on_key(Kind::Read, position, result, (read.issued_ns, now_ns));
         }
@@ -395,14 +411,17 @@ impl ClientStates {
             self.errors.reads += u64::from(self.is_measured(read.issued_ns));
             return;
         };
-        state.seen = state.seen.max(index);
-        let position = state.position(SequenceNumber::new(state.issued), index);
+        state.seen = state.seen.max(register_slot);
+        let position = state.position(SequenceNumber::new(state.issued), register_slot);
         if self.reads_session {
             let tally = Tally::decode(output).map_or(u64::MAX, |tally| tally.count.get());
             self.check.on_tally(position, tally, read.completed);
         } else {
             let total = GrandTotal::decode(output).map_or(0, |answer| answer.total.get());
-            let seen = ObservedTotal { index, total };
+            let seen = ObservedTotal {
+                index: register_slot,
+                total,
+            };
             if self.requires_newest {
                 self.check.on_total(position, seen, read.seen);
             }

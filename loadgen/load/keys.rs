@@ -69,7 +69,7 @@ pub(crate) struct KeyLoad {
     names: KeyNames,
     values: Workload,
     versions: Vec<KeyVersions>,
-    shares: Vec<GroupKeys>,
+    group_keys: Vec<GroupKeys>,
     /// For each client, the index of its share, and the stamps of its puts in flight, oldest first.
     clients: Vec<(usize, VecDeque<u64>)>,
     put_count: u32,
@@ -105,7 +105,7 @@ impl KeyLoad {
             names: KeyNames::new(target.key_bytes()),
             values: Workload::new(options.size, 0.0, seed),
             versions: vec![KeyVersions::default(); own as usize],
-            shares: (0..parts).map(share).collect(),
+            group_keys: (0..parts).map(share).collect(),
             clients: groups.iter().map(client).collect(),
             put_count: 0,
             counts: (0, 0),
@@ -115,7 +115,7 @@ impl KeyLoad {
 
     pub(crate) fn begin(&mut self, phase: Phase) {
         (self.phase, self.counts) = (phase, (0, 0));
-        self.shares.iter_mut().for_each(|share| share.taken = 0);
+        self.group_keys.iter_mut().for_each(|share| share.taken = 0);
     }
 
     pub(crate) const fn counts(&self) -> (u64, u64) {
@@ -132,7 +132,7 @@ impl KeyLoad {
     }
 
     fn next_key(&mut self, client: usize) -> Option<u32> {
-        let share = &mut self.shares[self.clients[client].0];
+        let share = &mut self.group_keys[self.clients[client].0];
         match self.phase == Phase::Load {
             true => Some(share.first + share.sampler.draw()),
             false => (share.taken < share.count).then_some(share.first + share.taken),
@@ -140,7 +140,7 @@ impl KeyLoad {
     }
 
     fn on_issued(&mut self, client: usize) {
-        self.shares[self.clients[client].0].taken += u32::from(self.phase != Phase::Load);
+        self.group_keys[self.clients[client].0].taken += u32::from(self.phase != Phase::Load);
     }
 
     /// Issues a put for a client. Returns `None` if the phase has no key left for the client, or if the session does

@@ -53,7 +53,7 @@ pub(crate) struct Endpoint {
 pub(crate) struct TlsFiles {
     pub(crate) authorities: PathBuf,
     /// The generator's client certificate and its private key.
-    pub(crate) own: Option<(PathBuf, PathBuf)>,
+    pub(crate) client_identity: Option<(PathBuf, PathBuf)>,
 }
 
 /// A load on etcd's API.
@@ -174,11 +174,11 @@ impl Etcd {
     /// Returns the endpoints and TLS files of the cluster under test, and then those of the `--against` cluster, if
     /// there is one.
     pub(crate) fn clusters(&self) -> impl Iterator<Item = (&[Endpoint], Option<TlsFiles>)> {
-        let own = self.tls_cert.clone().zip(self.tls_key.clone());
-        let files = self
-            .tls_ca
-            .clone()
-            .map(|authorities| TlsFiles { authorities, own });
+        let client_identity = self.tls_cert.clone().zip(self.tls_key.clone());
+        let files = self.tls_ca.clone().map(|authorities| TlsFiles {
+            authorities,
+            client_identity,
+        });
         let other = self.against_tls.clone().or(files.clone());
         let both = [(&self.endpoints[..], files), (&self.against[..], other)];
         both.into_iter().filter(|it| !it.0.is_empty())
@@ -241,12 +241,15 @@ fn address(text: &str) -> Result<Endpoint, &'static str> {
 }
 
 fn tls_files(text: &str) -> Result<TlsFiles, &'static str> {
-    let (authorities, own) = match Vec::from_iter(text.split(','))[..] {
+    let (authorities, client_identity) = match Vec::from_iter(text.split(','))[..] {
         [ca] => (ca.into(), None),
         [ca, certificate, key] => (ca.into(), Some((certificate.into(), key.into()))),
         _ => return Err("name one file or three, such as ca.crt,client.crt,client.key"),
     };
-    Ok(TlsFiles { authorities, own })
+    Ok(TlsFiles {
+        authorities,
+        client_identity,
+    })
 }
 
 fn user(text: &str) -> Result<(String, String), &'static str> {

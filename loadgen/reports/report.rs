@@ -419,8 +419,8 @@ impl From<SecondSummary> for PerSecond {
         Self {
             second: second.second,
             per_s: second.per_s,
-            p99_us: second.longest.map(|longest| longest.p99_us),
-            max_us: second.longest.map(|longest| longest.max_us),
+            p99_us: second.tail_latency.map(|longest| longest.p99_us),
+            max_us: second.tail_latency.map(|longest| longest.max_us),
         }
     }
 }

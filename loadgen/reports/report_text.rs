@@ -19,7 +19,7 @@ const REMARK_COLUMN: usize = 92;
 const CHAIN_DIGITS: usize = 6;
 
 /// Formats the first line of the output: the server's version, and the host's kernel, cores and disk.
-pub(crate) fn head(margay: &ServerVersion, host: &Host) -> String {
+pub(crate) fn header_line(margay: &ServerVersion, host: &Host) -> String {
     let name = if margay.version.starts_with(ETCD) {
         ""
     } else {
@@ -268,7 +268,7 @@ pub(crate) fn value(metric: Metric, value: Option<f64>) -> String {
 
 /// Formats the progress line for the second that has just ended.
 pub(crate) fn progress(second: SecondSummary, errors: u64) -> String {
-    let longest = second.longest;
+    let longest = second.tail_latency;
     let p99 = longest.map_or(NOTHING.to_owned(), |longest| time(longest.p99_us));
     format!(
         "{:>5} s   {} done/s   p99 {p99}   errors {}",
@@ -389,7 +389,7 @@ mod tests {
             round_trip_us_p50: 21.0,
         };
         let text = [
-            head(&report.margay, &report.host),
+            header_line(&report.margay, &report.host),
             floor(line),
             note(&report.host),
             table(&report),
@@ -431,7 +431,7 @@ mod tests {
         let second = SecondSummary {
             second: 7,
             per_s: 1_234_567.0,
-            longest: Some(TailLatency {
+            tail_latency: Some(TailLatency {
                 p99_us: 4_800.0,
                 max_us: 61_000.0,
             }),
@@ -457,7 +457,7 @@ mod tests {
         let second = SecondSummary {
             second: 8,
             per_s: 0.0,
-            longest: None,
+            tail_latency: None,
         };
         assert_eq!(progress(second, 0), "    8 s   0 done/s   p99 -   errors 0");
     }
@@ -486,7 +486,7 @@ mod tests {
             durable(&report, None),
             "durable  unknown: no node reported it"
         );
-        assert!(!head(&report.margay, &report.host).contains("data"));
+        assert!(!header_line(&report.margay, &report.host).contains("data"));
     }
 
     #[test]

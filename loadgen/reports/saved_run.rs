@@ -92,18 +92,19 @@ impl SavedRun {
     }
 
     /// Returns the keys of the report that describe the cluster and the load.
-    pub(crate) fn settings(&self) -> Map<String, Value> {
-        let mut settings = self.cluster.clone();
-        settings.extend(self.workload.clone());
-        settings
+    pub(crate) fn cluster_and_load(&self) -> Map<String, Value> {
+        let mut cluster_and_load = self.cluster.clone();
+        cluster_and_load.extend(self.workload.clone());
+        cluster_and_load
     }
 
-    /// Returns the keys that must be equal in runs that are compared: `settings`, and whether the log was durable.
+    /// Returns the keys that must be equal in runs that are compared: `cluster_and_load`, and whether the log was
+    /// durable.
     ///
     /// `durable` is reduced to "yes" or "no". The server's probe for disk flushes relies on timing, so a noisy disk can
     /// be `proven` in one run and `unproven` in the next.
     pub(crate) fn conditions(&self) -> Map<String, Value> {
-        let mut conditions = self.settings();
+        let mut conditions = self.cluster_and_load();
         let durable = self.durable.as_deref();
         let durable = durable.map(|it| if it == "no" { it } else { "yes" });
         conditions.extend(durable.map(|it| ("durable".to_owned(), it.into())));

@@ -166,7 +166,7 @@ impl Comparison {
         } else {
             &options.metrics
         };
-        let rows = subjects(&base[0].operations, metrics)
+        let rows = row_keys(&base[0].operations, metrics)
             .into_iter()
             .map(|it| row(it, options.fail_below));
         let mut metrics = rows.collect::<Result<Vec<_>, Failure>>()?;
@@ -296,16 +296,16 @@ impl Row {
 /// Returns the kind of operation and the metric for each row of the table. The kind `None` means all operations. If the
 /// runs have both reads and writes, each latency gets a row per kind, because the slower kind would otherwise hide the
 /// other.
-fn subjects(operations: &Operations, metrics: &[Figure]) -> Vec<(Option<&'static str>, Figure)> {
-    let mut subjects = Vec::new();
+fn row_keys(operations: &Operations, metrics: &[Figure]) -> Vec<(Option<&'static str>, Figure)> {
+    let mut row_keys = Vec::new();
     for metric in metrics {
         if operations.kinds().count() < 2 || !matches!(metric, Figure::Of(it) if it.is_latency()) {
-            subjects.push((None, *metric));
+            row_keys.push((None, *metric));
         } else {
-            subjects.extend(operations.by_kind().map(|(kind, _)| (Some(kind), *metric)));
+            row_keys.extend(operations.by_kind().map(|(kind, _)| (Some(kind), *metric)));
         }
     }
-    subjects
+    row_keys
 }
 
 fn values(runs: &[SavedRun], kind: Option<&str>, metric: Figure) -> Result<Vec<f64>, Failure> {
@@ -415,7 +415,7 @@ mod tests {
 
     #[test]
     fn reads_and_writes_have_latencies_of_their_own() {
-        let rows = subjects(
+        let rows = row_keys(
             &open_report().operations,
             &[Metric::Done, Metric::P50].map(Figure::Of),
         );

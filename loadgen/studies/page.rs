@@ -11,9 +11,9 @@ use crate::options::{Compare, Output, Page};
 use crate::plan::condition::{Condition, Metric};
 use crate::reports::directory::ReportDirectory;
 use crate::reports::report::PerSecond;
-use crate::reports::report_text::{count, head, percent, time, value};
+use crate::reports::report_text::{count, header_line, percent, time, value};
 use crate::reports::saved_run::{SavedRun, read_json};
-use crate::studies::picture::{Axis, Line, NAMES_MAX, Picture};
+use crate::studies::picture::{ChartKind, Line, NAMES_MAX, Picture};
 use crate::studies::sweep::{self, Summary};
 use crate::studies::{compare, pair};
 use hdrhistogram::Histogram;
@@ -240,8 +240,8 @@ impl<'a> Section<'a> {
         let mut pictures = [
             self.rates(),
             self.percentiles()?,
-            self.seconds(Axis::Seconds, |it| it.max_us),
-            self.seconds(Axis::Throughput, |it| Some(it.per_s)),
+            self.seconds(ChartKind::Seconds, |it| it.max_us),
+            self.seconds(ChartKind::Throughput, |it| Some(it.per_s)),
         ];
         let objectives = self.sweep.iter().flat_map(|it| &it.slo);
         let limit = |text: &String| {
@@ -286,7 +286,7 @@ impl<'a> Section<'a> {
                 .flat_map(|run| metrics.map(|it| point(run, it)))
                 .flatten()
                 .collect(),
-            ..Picture::new(Axis::Rate, lines, marks)
+            ..Picture::new(ChartKind::Rate, lines, marks)
         }
     }
 
@@ -301,10 +301,10 @@ impl<'a> Section<'a> {
                 });
             }
         }
-        Ok(Picture::new(Axis::Nines, lines, Vec::new()))
+        Ok(Picture::new(ChartKind::Nines, lines, Vec::new()))
     }
 
-    fn seconds(&self, axis: Axis, height: fn(&PerSecond) -> Option<f64>) -> Picture {
+    fn seconds(&self, axis: ChartKind, height: fn(&PerSecond) -> Option<f64>) -> Picture {
         let mut lines = Vec::new();
         let point = |it: &PerSecond| Some((it.second as f64, height(it)?));
         for (name, run) in self.drawn_runs() {
@@ -353,7 +353,7 @@ fn describe_setup(run: &SavedRun) -> String {
         .take()
         .map(|it| format!(" ({}, {})", it.file_system, it.cache_text()));
     let settings = run
-        .settings()
+        .cluster_and_load()
         .into_iter()
         .filter(|(key, value)| key != "rate_per_s" && !value.is_null());
     let settings: Vec<String> = settings
@@ -366,7 +366,7 @@ fn describe_setup(run: &SavedRun) -> String {
     format!(
         "{}* {}; {}\n* durable: {}{}\n* driver: {}\n* {}",
         command.unwrap_or_default(),
-        head(&run.margay, &host),
+        header_line(&run.margay, &host),
         host.cpu,
         run.durable.as_deref().unwrap_or("unknown"),
         disk.unwrap_or_default(),
@@ -431,7 +431,10 @@ mod tests {
             sweep: None,
         };
         assert_eq!(
-            section.seconds(Axis::Seconds, |it| it.max_us).lines.len(),
+            section
+                .seconds(ChartKind::Seconds, |it| it.max_us)
+                .lines
+                .len(),
             2
         );
         let text = section.paragraphs().concat();

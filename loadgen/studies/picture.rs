@@ -41,7 +41,7 @@ pub(crate) const NAMES_MAX: usize = COLOURS.len();
 /// One line chart.
 #[derive(Debug)]
 pub(crate) struct Picture {
-    pub(crate) axis: Axis,
+    pub(crate) axis: ChartKind,
     pub(crate) lines: Vec<Line>,
     /// Positions on the x-axis that get a vertical line, each with a label.
     pub(crate) marks: Vec<(f64, String)>,
@@ -53,7 +53,7 @@ pub(crate) struct Picture {
 
 /// The kind of chart, which determines what its axes show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Axis {
+pub(crate) enum ChartKind {
     /// Latency by percentile. The x-axis counts nines, so 2 is the 99th percentile.
     Nines,
     Rate,
@@ -73,7 +73,7 @@ pub(crate) struct Line {
 }
 
 impl Picture {
-    pub(crate) const fn new(axis: Axis, lines: Vec<Line>, marks: Vec<(f64, String)>) -> Self {
+    pub(crate) const fn new(axis: ChartKind, lines: Vec<Line>, marks: Vec<(f64, String)>) -> Self {
         Self {
             axis,
             lines,
@@ -109,7 +109,7 @@ impl Picture {
         let (above, legend) = area.split_vertically(HEIGHT);
         let limits = self.limits.iter().map(|it| it.0.max(1.0));
         let heights = || self.points().map(|it| it.1).chain(limits.clone());
-        if self.axis == Axis::Throughput {
+        if self.axis == ChartKind::Throughput {
             let high = heights().fold(1.0, f64::max) * 1.1;
             self.draw_chart(&above, names, 0.0..high, 0.0..high)?;
         } else {
@@ -185,7 +185,7 @@ impl Picture {
                     ))?,
                 };
                 dot.filled = line.is_valid;
-                if self.axis != Axis::Nines {
+                if self.axis != ChartKind::Nines {
                     chart.draw_series(line.clamped_points().map(|it| Circle::new(it, 3, dot)))?;
                 }
             }
@@ -260,7 +260,7 @@ impl Line {
     }
 }
 
-impl Axis {
+impl ChartKind {
     /// Returns the last part of the file name for this kind of chart.
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -319,7 +319,7 @@ fn round_time(us: f64) -> String {
 mod tests {
     use super::*;
 
-    fn svg(axis: Axis, points: &[(f64, f64)]) -> Option<String> {
+    fn svg(axis: ChartKind, points: &[(f64, f64)]) -> Option<String> {
         let lines = vec![Line {
             name: "a<b".to_owned(),
             is_valid: true,
@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn a_picture_names_its_scales_lines_and_marks() {
-        let svg = svg(Axis::Nines, &[(0.0, 300.0), (3.5, 61_000.0)]).unwrap();
+        let svg = svg(ChartKind::Nines, &[(0.0, 300.0), (3.5, 61_000.0)]).unwrap();
         for words in [
             "90 %", "99.99 %", "100 us", "100 ms", "a&lt;b", "knee", "</svg>",
         ] {
@@ -347,7 +347,7 @@ mod tests {
                 is_valid,
                 points,
             };
-            let mut picture = Picture::new(Axis::Rate, vec![line], Vec::new());
+            let mut picture = Picture::new(ChartKind::Rate, vec![line], Vec::new());
             picture.limits.push((50_000.0, "p99=50ms".to_owned()));
             picture.svg().unwrap()
         };
@@ -360,12 +360,12 @@ mod tests {
     fn one_point_is_drawn_and_none_is_no_picture() {
         for us in [0.0, 1_000.0, f64::MAX] {
             assert!(
-                svg(Axis::Seconds, &[(1.0, us)])
+                svg(ChartKind::Seconds, &[(1.0, us)])
                     .unwrap()
                     .contains("<circle")
             );
         }
-        assert_eq!(svg(Axis::Rate, &[]), None);
+        assert_eq!(svg(ChartKind::Rate, &[]), None);
     }
 
     #[test]
@@ -375,7 +375,7 @@ mod tests {
             is_valid: true,
             points: vec![(1.0, 20.0), (2.0, 30.0)],
         };
-        let picture = Picture::new(Axis::Nines, (1..=20).map(line).collect(), Vec::new());
+        let picture = Picture::new(ChartKind::Nines, (1..=20).map(line).collect(), Vec::new());
         let svg = picture.svg().unwrap();
         assert!(
             svg.contains("17: run17") && svg.contains(">\n17\n<"),

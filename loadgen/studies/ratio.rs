@@ -27,7 +27,7 @@ struct LogMean {
     value: f64,
     /// The squared standard error of the mean.
     variance: f64,
-    freedom: f64,
+    degrees_of_freedom: f64,
 }
 
 impl Ratio {
@@ -41,7 +41,7 @@ impl Ratio {
             &LogMean::of(base),
             &LogMean::of(new),
             mean.variance,
-            mean.freedom,
+            mean.degrees_of_freedom,
         )
     }
 
@@ -49,10 +49,10 @@ impl Ratio {
     pub(crate) fn unpaired(base: &[f64], new: &[f64]) -> Self {
         let (base, new) = (LogMean::of(base), LogMean::of(new));
         let variance = base.variance + new.variance;
-        let weight = |mean: &LogMean| mean.variance.powi(2) / mean.freedom;
-        let freedom = variance.powi(2) / (weight(&base) + weight(&new));
-        // If both variances are 0, `freedom` is NaN, and `max` then returns 1.
-        Self::new(&base, &new, variance, freedom.max(1.0))
+        let weight = |mean: &LogMean| mean.variance.powi(2) / mean.degrees_of_freedom;
+        let degrees_of_freedom = variance.powi(2) / (weight(&base) + weight(&new));
+        // If both variances are 0, `degrees_of_freedom` is NaN, and `max` then returns 1.
+        Self::new(&base, &new, variance, degrees_of_freedom.max(1.0))
     }
 
     /// Returns the worse end of the interval, the ratio, and the better end. They are inverted for a figure where lower
@@ -63,9 +63,9 @@ impl Ratio {
         gains
     }
 
-    fn new(base: &LogMean, new: &LogMean, variance: f64, freedom: f64) -> Self {
+    fn new(base: &LogMean, new: &LogMean, variance: f64, degrees_of_freedom: f64) -> Self {
         let ratio = (new.value - base.value).exp();
-        let margin = (student(freedom) * variance.sqrt()).exp();
+        let margin = (student(degrees_of_freedom) * variance.sqrt()).exp();
         Self {
             base: base.value.exp(),
             new: new.value.exp(),
@@ -85,20 +85,23 @@ impl LogMean {
         Self {
             value,
             variance: squares / (count - 1.0) / count,
-            freedom: count - 1.0,
+            degrees_of_freedom: count - 1.0,
         }
     }
 }
 
-/// Returns the 97.5th percentile of Student's t-distribution for `freedom` degrees of freedom.
+/// Returns the 97.5th percentile of Student's t-distribution for `degrees_of_freedom` degrees of freedom.
 ///
-/// Within the table `STUDENT`, `freedom` is rounded down, which widens the interval. Beyond the table, a series
-/// approximation is used, which is accurate to 0.002.
-fn student(freedom: f64) -> f64 {
+/// Within the table `STUDENT`, `degrees_of_freedom` is rounded down, which widens the interval. Beyond the table, a
+/// series approximation is used, which is accurate to 0.002.
+fn student(degrees_of_freedom: f64) -> f64 {
     let listed = (2..)
         .zip(STUDENT)
-        .find(|(next, _)| freedom < f64::from(*next));
-    listed.map_or(1.96 + 2.372 / freedom + 2.823 / freedom.powi(2), |(_, t)| t)
+        .find(|(next, _)| degrees_of_freedom < f64::from(*next));
+    listed.map_or(
+        1.96 + 2.372 / degrees_of_freedom + 2.823 / degrees_of_freedom.powi(2),
+        |(_, t)| t,
+    )
 }
 
 #[cfg(test)]
@@ -108,8 +111,11 @@ mod tests {
 
     #[test]
     fn quantiles_are_those_of_the_tables() {
-        for (freedom, t) in [(1.0, 12.706), (5.9, 2.571), (12.0, 2.179), (120.0, 1.98)] {
-            assert!((student(freedom) - t).abs() < 0.002, "{freedom}");
+        for (degrees_of_freedom, t) in [(1.0, 12.706), (5.9, 2.571), (12.0, 2.179), (120.0, 1.98)] {
+            assert!(
+                (student(degrees_of_freedom) - t).abs() < 0.002,
+                "{degrees_of_freedom}"
+            );
         }
     }
 

@@ -332,7 +332,7 @@ fn costs(rounds: &Rounds, known: Option<&str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::options::{Arguments, Verb};
+    use crate::options::{Arguments, LoadgenCommand};
     use crate::reports::report::tests::report;
     use clap::Parser;
 
@@ -340,7 +340,7 @@ mod tests {
     fn a_profile_has_what_was_given_and_the_last_winner_of_each_key() {
         let line = "loadgen tune --data d --goal latency --profile vm \
             --set a.b=8MiB --set a.c=1 --slo p99=1ms";
-        let Verb::Tune(options) = Arguments::parse_from(line.split(' ')).verb else {
+        let LoadgenCommand::Tune(options) = Arguments::parse_from(line.split(' ')).verb else {
             unreachable!("`tune` was typed");
         };
         let tried = [

@@ -22,7 +22,7 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// A warning is logged each time this many polls in a row have failed.
 const FAILURES_PER_WARNING: u64 = 30;
 /// The cluster map, which lists the nodes, is fetched again after this many polls.
-const MAP_TURNS: usize = 23;
+const POLLS_PER_MAP_REFRESH: usize = 23;
 /// The minimum time between two log lines about denied access.
 const DENIALS_PAUSE_NS: u64 = 1_000_000_000;
 
@@ -164,7 +164,7 @@ impl GrantPoller {
             .map(|it| (*it).clone())
             .expect("an endpoint has answered");
         let known = self.lines.remove(&address).map(|(line, _)| line);
-        let needs_map = known.is_none() || self.turn.is_multiple_of(MAP_TURNS);
+        let needs_map = known.is_none() || self.turn.is_multiple_of(POLLS_PER_MAP_REFRESH);
         let mut line = known.unwrap_or_else(|| Line::to(address.clone()));
         if needs_map {
             let map = line.ask(&MapRequest, deadline)?;

@@ -19,7 +19,7 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// After a refused handshake is logged, further refusals are only counted for this long. This is also the interval at
 /// which each connection checks that its certificate authority is still trusted.
-const REFUSALS_PAUSE: Duration = Duration::from_secs(2);
+const REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A client's certificate chain, and the epoch of the credentials that verified it. The epoch changes when an authority
 /// is removed from the trusted ones.
@@ -62,7 +62,8 @@ pub(crate) struct Handshakes {
     takes_tls12: bool,
     thread: Handle,
     _running: oneshot::Sender<()>,
-    /// The number of handshakes refused in the current `REFUSALS_PAUSE`, including the refusal that was logged.
+    /// The number of handshakes refused in the current `REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL`, including the refusal
+    /// that was logged.
     refused: Arc<AtomicU64>,
 }
 
@@ -113,7 +114,7 @@ impl Handshakes {
             tracing::warn!(%client, "connection refused: {cause}");
             let refused = Arc::clone(&self.refused);
             self.thread.spawn(async move {
-                sleep(REFUSALS_PAUSE).await;
+                sleep(REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL).await;
                 if let count @ 1.. = refused.swap(0, Ordering::Relaxed) - 1 {
                     tracing::warn!(count, "more connections were refused");
                 }
@@ -125,7 +126,7 @@ impl Handshakes {
     /// Completes when the client's certificate chain is no longer trusted.
     pub(crate) async fn await_distrust(&self, mut client: VerifiedClient) {
         loop {
-            sleep(REFUSALS_PAUSE).await;
+            sleep(REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL).await;
             let credentials = self.store.current();
             if std::mem::replace(&mut client.epoch, credentials.epoch()) == credentials.epoch() {
                 continue;

@@ -72,7 +72,7 @@ pub const BATCH_BYTES_MAX: usize = 2 * MIB;
 pub const DIRECTORY_BYTES_MAX: usize = 32 * KIB;
 /// Number of head records that are added to one batch; the remaining heads go into later batches. A log with very many
 /// groups adds more per batch. A *head record* repeats the term, vote and log position of one group in each segment.
-pub const HEADS_PER_BATCH: usize = 64;
+pub const HEADS_PER_BATCH_MIN: usize = 64;
 /// Maximum number of batches that one witness can report. A *witness* is a record that lists earlier batches as
 /// durable.
 ///
@@ -384,18 +384,18 @@ const _: () = assert!(
 /// Maximum bytes in the send queue to one peer (a shard of another node), over all groups that use the connection.
 /// Further entries wait.
 /// Test: `what_waits_for_a_peer_that_takes_nothing_is_bounded`.
-pub const FOLLOWER_WINDOW_BYTES: usize = 8 * MIB;
+pub const PEER_APPEND_BACKLOG_BYTES_MAX: usize = 8 * MIB;
 /// Maximum number of unanswered appends to one follower of one group. Further appends wait for responses.
 /// Test: `a_full_window_closes_and_a_proof_opens_it`.
 pub const FOLLOWER_WINDOW_MESSAGES: usize = 256;
 /// Maximum bytes of unacknowledged entries in flight to one follower of one group. Further entries wait for responses.
 /// Test: `a_window_closes_on_bytes_too`.
 pub const GROUP_WINDOW_BYTES: usize = MIB;
-const _: () = assert!(GROUP_WINDOW_BYTES <= FOLLOWER_WINDOW_BYTES);
+const _: () = assert!(GROUP_WINDOW_BYTES <= PEER_APPEND_BACKLOG_BYTES_MAX);
 /// Size of the send queue to a peer at which even small messages are dropped, as a network may drop them. It is larger
-/// than `FOLLOWER_WINDOW_BYTES`, so that appends never crowd out votes and heartbeats.
+/// than `PEER_APPEND_BACKLOG_BYTES_MAX`, so that appends never crowd out votes and heartbeats.
 /// Test: `what_waits_for_a_peer_that_takes_nothing_is_bounded`.
-pub const PEER_BACKLOG_BYTES_MAX: u64 = 2 * FOLLOWER_WINDOW_BYTES as u64;
+pub const PEER_BACKLOG_BYTES_MAX: u64 = 2 * PEER_APPEND_BACKLOG_BYTES_MAX as u64;
 
 // Reads of entries from disk.
 

@@ -164,7 +164,7 @@ pub struct Replica {
 }
 
 /// Returns the configuration in force, which is the last one in the list.
-pub(crate) fn in_force(configurations: &[(Index, Configuration)]) -> &Configuration {
+pub(crate) fn current_configuration(configurations: &[(Index, Configuration)]) -> &Configuration {
     &configurations
         .last()
         .expect("one configuration is always kept")
@@ -245,8 +245,8 @@ impl Replica {
         replica.forget_old_configurations();
         replica.update_voter_flags();
         replica.restart_election_timer();
-        if replica.memory.healing_enabled || replica.hard_state.standing != Standing::Intact {
-            replica.memory.healing_enabled = true;
+        if replica.memory.detects_rollbacks || replica.hard_state.standing != Standing::Intact {
+            replica.memory.detects_rollbacks = true;
             replica.begin_recall();
         }
         replica.check();
@@ -351,9 +351,9 @@ impl Replica {
         self.record_promises(member);
         self.note_promises_before_restart(member);
         match &mut self.role {
-            RoleState::Leader(leader) => leader.forget(member),
+            RoleState::Leader(leader) => leader.reset_member(member),
             RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign) => {
-                campaign.forget(member);
+                campaign.reset_member(member);
             }
             RoleState::Follower(_) => {}
         }

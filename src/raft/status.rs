@@ -4,7 +4,7 @@
 use crate::interface::configuration::Configuration;
 use crate::interface::effects::Role;
 use crate::interface::entry::{HardState, Position};
-use crate::replica::{Replica, in_force};
+use crate::replica::{Replica, current_configuration};
 use crate::state::progress::MemberProgress;
 use crate::state::quorum;
 use crate::state::role::RoleState;
@@ -50,7 +50,7 @@ impl Replica {
     /// Returns the configuration in force, which is the newest one, whether or not it is committed.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
-        in_force(&self.configurations)
+        current_configuration(&self.configurations)
     }
 
     /// Returns the log index of the configuration in force, or zero if no entry contains that configuration.

@@ -22,7 +22,7 @@ const SEPARATOR: u8 = 0x1f;
 /// The marker that separates the output of the test harness from the subsequent output of the server.
 const START_MARKER: &str = "\u{2}";
 /// The prefix of the environment variables that a server reads.
-const SETTINGS: &[u8] = b"MARGAY_";
+const VARIABLE_PREFIX: &[u8] = b"MARGAY_";
 /// The panic message for a test executable that did not run a server when it was asked to.
 const NO_SERVER: &str = "no test of this program is a server for the nodes; write this beside your tests:\n\n    \
     margay::testing::server!(margay::Server::new().ready_machines());\n";
@@ -52,7 +52,7 @@ impl Program {
                 .env(VARIABLE, joined(arguments)),
         };
         for (name, _) in std::env::vars_os() {
-            if name.as_bytes().starts_with(SETTINGS) {
+            if name.as_bytes().starts_with(VARIABLE_PREFIX) {
                 command.env_remove(name);
             }
         }

@@ -15,11 +15,12 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
 /// Spawns processes that receive signals normally, as if they were started from a shell.
-pub(super) static PLAIN: LazyLock<Starter> = LazyLock::new(|| Starter::after(|| ()));
+pub(super) static PLAIN: LazyLock<Starter> = LazyLock::new(|| Starter::spawn_thread(|| ()));
 /// Spawns processes in which SIGTERM and SIGINT are blocked from the start. A server needs them blocked in all of its
 /// threads. A server inside the test executable does not run on the main thread, so it could not block them for the
 /// threads that already exist.
-pub(super) static BLOCKING: LazyLock<Starter> = LazyLock::new(|| Starter::after(Signals::block));
+pub(super) static BLOCKING: LazyLock<Starter> =
+    LazyLock::new(|| Starter::spawn_thread(Signals::block));
 
 /// A handle to a thread that spawns processes on request.
 pub(super) struct Starter(Sender<(Command, Sender<io::Result<Child>>)>);
@@ -27,7 +28,7 @@ pub(super) struct Starter(Sender<(Command, Sender<io::Result<Child>>)>);
 impl Starter {
     /// Starts a thread that runs `prepare`, and then spawns the requested processes. The processes inherit the changes
     /// that `prepare` makes to the thread, such as its signal mask.
-    fn after<T: 'static>(prepare: fn() -> T) -> Self {
+    fn spawn_thread<T: 'static>(prepare: fn() -> T) -> Self {
         let (orders, taken) = channel::<(Command, Sender<_>)>();
         thread::spawn(move || {
             let _prepared = prepare();

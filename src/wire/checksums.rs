@@ -45,7 +45,7 @@ pub(crate) fn covered_bytes(header: &Header, body_bytes: usize) -> usize {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Checksums {
     /// The number of bytes to skip before the next frame header.
-    rest_bytes: usize,
+    skip_bytes: usize,
 }
 
 impl Checksums {
@@ -59,7 +59,7 @@ impl Checksums {
     /// are the hello (the handshake). The first frame header follows them.
     #[must_use]
     pub const fn behind(bytes: usize) -> Self {
-        Self { rest_bytes: bytes }
+        Self { skip_bytes: bytes }
     }
 
     /// Adds a checksum to each frame in `bytes`, which are the next bytes to be sent on the connection.
@@ -71,7 +71,7 @@ impl Checksums {
     /// Panics if the slice ends inside a header, or inside the part of a body that the checksum covers.
     #[inline]
     pub fn add(&mut self, bytes: &mut [u8]) {
-        let (mut at, end) = (self.rest_bytes, bytes.len());
+        let (mut at, end) = (self.skip_bytes, bytes.len());
         while at < end {
             let frame = bytes.get_mut(at..).unwrap_or_default();
             let (header, remainder) =
@@ -84,7 +84,7 @@ impl Checksums {
             header.crc ^= FLAG_IN_CHECKSUM;
             at += length;
         }
-        self.rest_bytes = at - end;
+        self.skip_bytes = at - end;
     }
 
     /// Skips the next `bytes` bytes of the connection. They must be log records of an append, which are sent unchanged.
@@ -92,8 +92,8 @@ impl Checksums {
     /// # Panics
     /// Panics if the last append that was passed to `add` does not have that many bytes left.
     pub fn pass(&mut self, bytes: usize) {
-        let rest_bytes = self.rest_bytes.checked_sub(bytes);
-        self.rest_bytes = rest_bytes.expect("records follow the head of their append");
+        let skip_bytes = self.skip_bytes.checked_sub(bytes);
+        self.skip_bytes = skip_bytes.expect("records follow the head of their append");
     }
 }
 

@@ -289,7 +289,7 @@ impl Refusal {
 
     /// Returns the fallback refusal for a code that is not in `Code`, chosen by the range of its number. Returns `None`
     /// if the number is in no range.
-    pub(crate) const fn of_later_version(number: u16, term: Term) -> Option<Self> {
+    pub(crate) const fn fallback_for(number: u16, term: Term) -> Option<Self> {
         Some(match number {
             1..=99 => Self::BadRequest,
             100..=199 => Self::SessionExpired,
@@ -303,7 +303,7 @@ impl Refusal {
     /// Returns the code with this number. For a number that is not in `Code`, returns the fallback code of its range.
     pub(crate) fn nearest_code(number: u16) -> Result<Code, WireError> {
         Code::from_number(number).or_else(|error| {
-            let refusal = Self::of_later_version(number, Term::ZERO);
+            let refusal = Self::fallback_for(number, Term::ZERO);
             refusal.map(|refusal| refusal.code()).ok_or(error)
         })
     }

@@ -23,7 +23,7 @@ use thiserror::Error;
 use zerocopy::FromBytes;
 
 /// A reassembly buffer with more capacity than this is freed when the next piece arrives, instead of being reused.
-const KEPT_BYTES_MAX: usize = 64 << 10;
+const REUSED_BUFFER_BYTES_MAX: usize = 64 << 10;
 
 /// The reason why a frame is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -188,7 +188,7 @@ impl Splitter {
 
     fn split_as<'a, K: TryFrom<u16>>(&'a mut self, piece: &'a [u8]) -> Frames<'a, K> {
         self.completed.clear();
-        if self.completed.capacity() > KEPT_BYTES_MAX {
+        if self.completed.capacity() > REUSED_BUFFER_BYTES_MAX {
             self.completed = Vec::new();
         }
         let mut rest = piece;

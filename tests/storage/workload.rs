@@ -110,7 +110,7 @@ impl Workload {
 
     fn begin_for_room(&mut self, world: &World) {
         let last = |group| world.model.state()[&group].last().index;
-        for group in world.log.oldest_holders_for_checkpoint(last) {
+        for group in world.log.groups_to_checkpoint(last) {
             self.begin_checkpoint(world, group, last(group));
         }
     }

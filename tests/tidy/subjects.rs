@@ -29,7 +29,7 @@ const PLAIN_DATA: [(&str, &str); 8] = [
     ("Notice", "a line for the node's log"),
     ("ReplicaView", "what the simulator sees of a replica"),
     ("NodeStates", "what shard 0 tells all shards of the nodes"),
-    ("TimingOrder", "the same for timeouts"),
+    ("TimingSettings", "the same for timeouts"),
 ];
 
 /// Open fields of holders that have no type of their own: they belong to the turn or to the replica as a whole.

@@ -3,7 +3,7 @@
 use super::keyspace::Keyspace;
 use super::session::Session;
 use super::watcher::Watcher;
-use crate::watch::{Follower, UpdateReceiver, WatchError, WatchOptions};
+use crate::watch::{GroupWatchTask, UpdateReceiver, WatchError, WatchOptions};
 use core::future::poll_fn;
 use margay_resources::map::Map;
 use tokio::task::JoinSet;
@@ -21,7 +21,7 @@ impl Keyspace<Map> {
         let mut followers = JoinSet::new();
         for group in groups {
             let access = Session::<Map>::new(self.client.clone(), group);
-            followers.spawn(Follower::new(access, &options, &updates).run());
+            followers.spawn(GroupWatchTask::new(access, &options, &updates).run());
         }
         poll_fn(|context| updates.poll_begun(context)).await?;
         Ok(Watcher {

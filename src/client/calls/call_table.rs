@@ -40,7 +40,7 @@ impl Progress {
 /// A call that waits for the result of a query, or of another request that the protocol completes like a query.
 struct QueryCall {
     /// Whether the request is a command without a session. Unlike a query, such a command may change the state.
-    is_loose: bool,
+    is_sessionless_command: bool,
     group: GroupId,
     answer: AnswerSender<Fate>,
 }
@@ -63,7 +63,7 @@ impl Drop for CallTable {
     /// the caller would conclude that the command was never sent.
     fn drop(&mut self) {
         let calls = core::mem::take(&mut self.queries).into_values();
-        for call in calls.filter(|it| it.is_loose) {
+        for call in calls.filter(|it| it.is_sessionless_command) {
             let why = "the client ended before the answer arrived".to_owned();
             call.answer
                 .send(Fate::Unknown(ClientError::OutcomeUnknown(why)));
@@ -183,7 +183,7 @@ impl CallTable {
         self.queries.insert(
             key,
             QueryCall {
-                is_loose: false,
+                is_sessionless_command: false,
                 group,
                 answer,
             },
@@ -208,7 +208,7 @@ impl CallTable {
         self.queries.insert(
             key,
             QueryCall {
-                is_loose: false,
+                is_sessionless_command: false,
                 group,
                 answer,
             },
@@ -258,7 +258,7 @@ impl CallTable {
         self.queries.insert(
             key,
             QueryCall {
-                is_loose: true,
+                is_sessionless_command: true,
                 group,
                 answer,
             },

@@ -141,9 +141,9 @@ impl SessionCalls {
             Stage::Opening {
                 release, answer, ..
             } => {
-                let mut hold = SessionGuard::new(key, self.status.clone(), release);
-                hold.was_used = protocol.was_used(key);
-                answer.send(Ok(hold));
+                let mut guard = SessionGuard::new(key, self.status.clone(), release);
+                guard.was_used = protocol.was_used(key);
+                answer.send(Ok(guard));
             }
             // The session opened too late, and is already being closed.
             Stage::Open | Stage::Closing(_) => self.stage = stage,

@@ -14,7 +14,7 @@ pub(crate) struct WatchCell<T>(Arc<Mutex<Shared<T>>>);
 struct Shared<T> {
     value: T,
     wakers: BTreeMap<u64, Waker>,
-    waiter_count: u64,
+    last_waiter_id: u64,
 }
 
 /// The key of one future in `wakers`. Dropping it removes the future's waker, so cancelled futures leak nothing.
@@ -31,7 +31,7 @@ impl<T> WatchCell<T> {
         Self(Arc::new(Mutex::new(Shared {
             value,
             wakers: BTreeMap::new(),
-            waiter_count: 0,
+            last_waiter_id: 0,
         })))
     }
 
@@ -58,8 +58,8 @@ impl<T: Copy> WatchCell<T> {
     /// Waits until `find` returns `Some` for the value, and returns that result.
     pub(crate) fn until<R>(&self, find: impl Fn(T) -> Option<R>) -> impl Future<Output = R> {
         let mut shared = self.lock();
-        shared.waiter_count += 1;
-        let waiter = Waiter(self, shared.waiter_count);
+        shared.last_waiter_id += 1;
+        let waiter = Waiter(self, shared.last_waiter_id);
         drop(shared);
         poll_fn(move |context| {
             let Waiter(cell, number) = &waiter;

@@ -33,7 +33,7 @@ impl GroupAccess for Session<Map> {
         Ok((session, events.into_reader()))
     }
 
-    async fn set(
+    async fn register_watch(
         session: &OwnSession<Map>,
         keys: Watch<'_>,
     ) -> Result<Result<u64, NotWatched>, ClientError> {

@@ -33,7 +33,7 @@ use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
 
 /// Fetches the changes for one `KvWatcher`.
-pub(super) struct KvFollower {
+pub(super) struct KvWatchTask {
     shared: Session<Kv>,
     /// The watched keys. They are stored encoded, because `Keys` only borrows its bytes.
     keys: Vec<u8>,
@@ -51,7 +51,7 @@ struct Listener {
     store_revision: u64,
 }
 
-impl KvFollower {
+impl KvWatchTask {
     /// Subscribes to the store's events, checks `start`, and spawns the follower. Returns the receiver of its updates.
     pub(super) async fn begin(
         shared: Session<Kv>,

@@ -2,7 +2,7 @@
 //! this file, and each adds the methods that wait for updates in its `kv_updates.rs`.
 
 use super::keyspace::Keyspace;
-use super::kv_follower::KvFollower;
+use super::kv_follower::KvWatchTask;
 use super::waits::public_calls;
 use crate::kv::{Start, UpdateReceiver};
 use crate::watch::WatchError;
@@ -58,7 +58,7 @@ public_calls!(
             keys: Keys<'_>,
             start: Start,
         ) -> Result<KvWatcher, WatchError> {
-            let updates = KvFollower::begin(self.store()?, keys, start).await?;
+            let updates = KvWatchTask::begin(self.store()?, keys, start).await?;
             Ok(KvWatcher { updates })
         }
     }

@@ -289,7 +289,7 @@ impl LockGuard {
         let (state, lasts_ns) = evaluate_lock(self.session.own.status.value(), now_ns());
         match loss_of(state).or(self.loss.get().copied()) {
             Some(loss) => (
-                LockState::Lost(*self.loss.get_or_init(|| self.give_up(loss))),
+                LockState::Lost(*self.loss.get_or_init(|| self.schedule_close(loss))),
                 u64::MAX,
             ),
             None => (state, lasts_ns),
@@ -301,7 +301,7 @@ impl LockGuard {
     /// The session may outlast the loss, because a group expires no sessions while it has no leader. It would then keep
     /// the lock from all other clients until this guard is dropped. The session is closed only after its full timeout,
     /// which gives the holder as much time to stop as an expiry would.
-    fn give_up(&self, loss: LockLoss) -> LockLoss {
+    fn schedule_close(&self, loss: LockLoss) -> LockLoss {
         let timeout_end_ns = self.session.confirmed_ns() + nanoseconds(self.session.timeout());
         let status = &self.session.own.status;
         status.change(|known| known.close_after_ns = timeout_end_ns);

@@ -1,4 +1,4 @@
-//! The channel that carries updates from a `KvFollower` (the background task or thread of a `kv` watch) to the
+//! The channel that carries updates from a `KvWatchTask` (the background task or thread of a `kv` watch) to the
 //! program's `KvWatcher`. It also tracks the revision up to which the program has taken the updates.
 //!
 //! The channel needs no size limit. The store keeps the history, so the follower requests the next page of changes only

@@ -38,7 +38,7 @@ pub fn ask_leader<Q: Question>(
                 Ok(answer) => return Ok(Some(answer)),
                 Err(error) => error,
             };
-            let is_settled = attempts.note(question.effect(), &error);
+            let is_settled = attempts.record_and_is_final(question.effect(), &error);
             if is_settled || !deadline.pause(PAUSE) {
                 return Err(attempts.conclude(error));
             }

@@ -21,7 +21,7 @@ use std::net::{SocketAddr, TcpStream};
 /// The request number in every frame. A constant is enough, because only one request is in flight per connection.
 pub(super) const REQUEST: u64 = 1;
 /// The maximum number of bytes that one read takes from the socket.
-const PIECE_BYTES: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// A connection to a node for admin requests.
 pub(super) struct Link {
@@ -170,7 +170,7 @@ impl Link {
 
     fn answer<Q: Question>(&mut self) -> Result<Q::Answer, OperatorError> {
         let mut splitter = Splitter::default();
-        let mut piece = vec![0; PIECE_BYTES];
+        let mut piece = vec![0; READ_BUFFER_BYTES];
         loop {
             self.set_timeouts()?;
             let count = match self.stream.read(&mut piece) {

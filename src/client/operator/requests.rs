@@ -117,7 +117,7 @@ pub fn ask_cluster<Q: Question>(
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let is_settled = attempts.note(question.effect(), &error);
+        let is_settled = attempts.record_and_is_final(question.effect(), &error);
         if is_settled || !deadline.pause(PAUSE) {
             return Err(attempts.conclude(error));
         }
@@ -133,7 +133,7 @@ pub(super) struct FailedAttempts {
 
 impl FailedAttempts {
     /// Records a failure. Returns `true` if retrying is pointless.
-    pub(super) fn note(&mut self, effect: Effect, error: &OperatorError) -> bool {
+    pub(super) fn record_and_is_final(&mut self, effect: Effect, error: &OperatorError) -> bool {
         if effect == Effect::Changes && error.conclusion() == Conclusion::Unknown {
             self.unknown.get_or_insert(error.clone());
         }

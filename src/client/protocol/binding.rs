@@ -179,7 +179,9 @@ impl Protocol {
         self.router.on_hint(group, leader, term, asked);
         match leader {
             Some(leader) if self.router.address(leader, ShardId::ANY).is_none() => self.want_map(),
-            Some(leader) if self.is_failing(leader, group) => self.router.on_unreachable(leader),
+            Some(leader) if self.is_backing_off(leader, group) => {
+                self.router.on_unreachable(leader)
+            }
             Some(_) | None => {}
         }
     }
@@ -191,7 +193,7 @@ impl Protocol {
         self.want_map();
     }
 
-    fn is_failing(&self, node: NodeId, group: GroupId) -> bool {
+    fn is_backing_off(&self, node: NodeId, group: GroupId) -> bool {
         self.has_link(node, group, |link| link.is_failing(self.now_ns))
     }
 
@@ -321,7 +323,7 @@ impl Protocol {
         };
         session.binding = Binding::Bound(connection, attachment);
         session.bound_ns = self.now_ns;
-        let is_new = session.bindings == 0;
+        let is_new = session.listen_count == 0;
         session.sequencer.rewind_all();
         session
             .sequencer
@@ -330,7 +332,7 @@ impl Protocol {
             link.attachments.insert(attachment.0, key);
         }
         self.begin_keep_alives(connection);
-        self.follow_leader(key, connection);
+        self.on_bound_to_leader(key, connection);
         self.listen_anew(key);
         match is_new {
             true => self.begin_renewing(key),

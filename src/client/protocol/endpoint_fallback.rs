@@ -41,10 +41,7 @@ impl Protocol {
             .filter(|_| wanted == AddressKind::Endpoint)
         {
             Some(endpoint) => Some((endpoint.clone(), AddressKind::Endpoint)),
-            None => Some((
-                self.router.address(node, shard)?,
-                AddressKind::OwnSessionGuard,
-            )),
+            None => Some((self.router.address(node, shard)?, AddressKind::NodeAddress)),
         }
     }
 

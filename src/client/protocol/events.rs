@@ -55,7 +55,7 @@ impl Protocol {
     /// that has arrived.
     pub(super) fn listen_anew(&mut self, key: SessionKey) {
         if let Some(session) = self.sessions.get_mut(key).filter(|it| !it.is_keyed()) {
-            session.bindings += 1;
+            session.listen_count += 1;
             self.listen(key);
         }
     }
@@ -134,7 +134,8 @@ impl Protocol {
         else {
             return;
         };
-        let is_current = |it: &&Session| u64::from(it.bindings) & SEQUENCE_MASK == number.sequence;
+        let is_current =
+            |it: &&Session| u64::from(it.listen_count) & SEQUENCE_MASK == number.sequence;
         let Some(session) = self.sessions.get(key).filter(is_current) else {
             return;
         };
@@ -237,7 +238,7 @@ fn listen_request(
     key: SessionKey,
     session: &Session,
 ) -> (impl Fn(Attachment) -> Listen + use<>, u64) {
-    let (binding, received) = (session.bindings, session.events_received);
+    let (binding, received) = (session.listen_count, session.events_received);
     let received = received.saturating_sub(mutant::is(Mutant::EventsTwice).into());
     let count = SequenceNumber::new(binding.into());
     let number = RequestNumber::of_session(key, session, RequestKind::Listen, count).pack();

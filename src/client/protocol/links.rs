@@ -271,7 +271,7 @@ impl Protocol {
             connection,
             address,
         });
-        if address_kind == AddressKind::OwnSessionGuard {
+        if address_kind == AddressKind::NodeAddress {
             self.watch_dial(connection);
         }
         self.arm_silence_timer(connection);
@@ -305,8 +305,8 @@ impl Protocol {
         let (target, address_kind) = (link.target, link.address_kind);
         if !was_ready {
             link.address_kind = match address_kind {
-                AddressKind::OwnSessionGuard => AddressKind::Endpoint,
-                AddressKind::Endpoint => AddressKind::OwnSessionGuard,
+                AddressKind::NodeAddress => AddressKind::Endpoint,
+                AddressKind::Endpoint => AddressKind::NodeAddress,
             };
         }
         // The node may have left or changed its address, which a new map would show. Requesting the map after every
@@ -317,7 +317,7 @@ impl Protocol {
             Target::Endpoint(_) => self.endpoint_cursor += 1,
             Target::Shard { node, .. } => self.router.on_unreachable(node),
         }
-        if address_kind == AddressKind::OwnSessionGuard && !was_ready {
+        if address_kind == AddressKind::NodeAddress && !was_ready {
             self.explore_endpoints();
         }
         let is_contact = was_ready || matches!(target, Target::Shard { .. });

@@ -50,7 +50,7 @@ impl Protocol {
         let (session, group) = (query.session, query.group);
         let (passed_over, turn) = (query.passed_over, query.turn);
         let tried = query.backoff.failures() as usize;
-        let (level, issued, read_at) = (query.level, query.behind, query.read_at);
+        let (level, issued, read_at) = (query.level, query.after_command, query.read_at);
         let read_from = match (query.kind, read_at) {
             (QueryKind::Loose, _) => ReadFrom::Leader,
             (_, ReadAt::Leader) => self.options.read_from,
@@ -123,7 +123,7 @@ impl Protocol {
         };
         query.sent_on = Some(connection);
         let payload = core::mem::take(&mut query.payload);
-        let (operation, issued) = (query.operation, query.behind);
+        let (operation, issued) = (query.operation, query.after_command);
         let identity = session.and_then(|it| self.sessions.get(it)?.identity);
         let asked = Query {
             attachment,

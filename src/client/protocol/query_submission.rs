@@ -83,7 +83,7 @@ impl Protocol {
             deadline_ns: question.deadline_ns,
             turn: self.asked_count,
             sent_on: None,
-            behind: self.issued_before(question.session, question.level),
+            after_command: self.issued_before(question.session, question.level),
             passed_over: None,
             backoff: Backoff::default(),
             retry_at_ns: 0,

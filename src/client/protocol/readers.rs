@@ -52,7 +52,7 @@ impl Protocol {
 
     /// Called when a session has been bound to a leader. Leaves the read replica if that replica is now the leader, or
     /// if the leader is too old to support read replicas. Then looks for a read replica if the session has none.
-    pub(super) fn follow_leader(&mut self, key: SessionKey, leader: ConnectionId) {
+    pub(super) fn on_bound_to_leader(&mut self, key: SessionKey, leader: ConnectionId) {
         let (now_ns, node) = (self.now_ns, self.node_of(leader));
         let Some(reading) = self.reading(key) else {
             return;
@@ -102,7 +102,7 @@ impl Protocol {
     }
 
     /// Chooses a read replica according to the session's `ReadAt`, and asks to attach there. Does nothing for an
-    /// unbound session, because `follow_leader` calls this again once the session is bound.
+    /// unbound session, because `on_bound_to_leader` calls this again once the session is bound.
     fn seek_reader(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;

@@ -34,7 +34,7 @@ impl Protocol {
         };
         match (response.answer, query.session) {
             (Answer::Done(output), Some(owner)) => {
-                let behind = query.behind;
+                let behind = query.after_command;
                 self.on_session_answer(key, owner, behind, response.head, output);
             }
             (Answer::Done(output), None) => {

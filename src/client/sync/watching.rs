@@ -5,7 +5,7 @@ use super::session::Session;
 use super::waits::spawn;
 use super::watcher::Watcher;
 use crate::calls::answer::wait;
-use crate::watch::{Follower, UpdateReceiver, WatchError, WatchOptions};
+use crate::watch::{GroupWatchTask, UpdateReceiver, WatchError, WatchOptions};
 use core::future::poll_fn;
 use margay_resources::map::Map;
 
@@ -21,7 +21,7 @@ impl Keyspace<Map> {
         let updates = UpdateReceiver::new(&options, &groups)?;
         for group in groups {
             let access = Session::<Map>::new(self.client.clone(), group);
-            let follower = Follower::new(access, &options, &updates);
+            let follower = GroupWatchTask::new(access, &options, &updates);
             // The thread ends when `updates` is dropped. If the thread is blocked in a call then, it ends after that
             // call.
             spawn("margay-watch", group, follower.run())?;

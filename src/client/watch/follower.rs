@@ -63,7 +63,7 @@ impl From<ClientError> for StopReason {
 }
 
 /// Fetches the changes of one group for a watch.
-pub(crate) struct Follower<L> {
+pub(crate) struct GroupWatchTask<L> {
     access: L,
     options: WatchOptions,
     sender: UpdateSender,
@@ -75,7 +75,7 @@ pub(crate) struct Follower<L> {
     has_begun: bool,
 }
 
-impl<L: GroupAccess> Follower<L> {
+impl<L: GroupAccess> GroupWatchTask<L> {
     pub(crate) fn new(access: L, options: &WatchOptions, updates: &UpdateReceiver) -> Self {
         let group = access.group();
         let (known, history) = match &options.start {
@@ -129,7 +129,7 @@ impl<L: GroupAccess> Follower<L> {
     async fn follow(&mut self) -> Result<Infallible, StopReason> {
         let (session, events) = self.access.open().await?;
         self.sender.on_opened(events.status.clone());
-        let set = L::set(&session, self.options.keys()).await?;
+        let set = L::register_watch(&session, self.options.keys()).await?;
         let now = set.map_err(|why| StopReason::Failed(why.into()))?;
         let history = self.access.history(&session).await?;
         let known = *self.known.get_or_insert(now);

@@ -69,7 +69,7 @@ pub(crate) trait GroupAccess {
 
     /// Registers a watch of `keys` in the session. Returns the current version. The session gets events for the changes
     /// after that version.
-    async fn set(
+    async fn register_watch(
         session: &Self::Session,
         keys: Watch<'_>,
     ) -> Result<Result<u64, NotWatched>, ClientError>;

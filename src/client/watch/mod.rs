@@ -21,7 +21,7 @@ mod position;
 mod update;
 mod update_channel;
 
-pub(crate) use follower::{Follower, IDLE_PROBE_INTERVAL, REOPEN_DELAY, classify_error};
+pub(crate) use follower::{GroupWatchTask, IDLE_PROBE_INTERVAL, REOPEN_DELAY, classify_error};
 pub(crate) use group_access::{GroupAccess, History, until_suspension};
 pub use options::WatchOptions;
 pub use position::{MalformedPosition, Position};

@@ -52,7 +52,7 @@ struct State {
     /// The number of the current round, or `None` once the watch has ended.
     round: Option<u64>,
     /// The groups in which the watch has not yet been registered for the first time.
-    unset: BTreeSet<GroupId>,
+    unregistered: BTreeSet<GroupId>,
     /// The position after the last item that the program has taken. `behind` (the groups that have not caught up) and
     /// `interruption` (the last one reported) also reflect only the items that were taken.
     position: Position,
@@ -98,7 +98,7 @@ impl UpdateReceiver {
             items: VecDeque::new(),
             bytes: 0,
             round: Some(0),
-            unset: all.clone(),
+            unregistered: all.clone(),
             position,
             behind: all,
             interruption: None,
@@ -123,7 +123,7 @@ impl UpdateReceiver {
     /// Polls until the watch is registered in all groups. Returns an error if a follower fails before that.
     pub(crate) fn poll_begun(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
         let mut state = lock(&self.0);
-        if state.unset.is_empty() {
+        if state.unregistered.is_empty() {
             return Poll::Ready(Ok(()));
         }
         if let Some((_, Item::Failed(error))) = state.items.back() {
@@ -289,7 +289,7 @@ impl UpdateSender {
         let mut state = lock(&self.state);
         let mark = version.map(|version| (self.group, Mark { history, version }));
         state.position.marks.extend(mark);
-        state.unset.remove(&self.group);
+        state.unregistered.remove(&self.group);
         state.program_waker.take().into_iter().for_each(Waker::wake);
     }
 

@@ -85,7 +85,7 @@ impl<'a> MachineOffers<'a> {
 
     /// Returns whether the rules in force are too old for this machine. That concerns `kv`, and any other machine that
     /// retains log entries as part of its state, before `Rules::KEEPING`.
-    pub(crate) fn waits_for_rules(&self, machine: &str, endpoints: &[String]) -> bool {
+    pub(crate) fn needs_newer_rules(&self, machine: &str, endpoints: &[String]) -> bool {
         if self
             .reports
             .iter()

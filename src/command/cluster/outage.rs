@@ -33,9 +33,9 @@ pub(crate) struct Outage {
     /// The size of a quorum in the set of voters that would lack one.
     pub(crate) needed: usize,
     /// The best-connected ready voter of that set, together with the ready voters that it is connected to.
-    pub(crate) left: Vec<NodeId>,
+    pub(crate) connected_ready: Vec<NodeId>,
     /// The other voters of that set that are not taken away. They are not ready, or not connected.
-    pub(crate) lacking: Vec<NodeId>,
+    pub(crate) unready: Vec<NodeId>,
     /// Whether fewer than a quorum of intact voters would remain, so that waiting would not help.
     pub(crate) needs_recovery: bool,
     /// Whether a quorum may have acknowledged writes that none of the remaining intact voters has.
@@ -187,22 +187,22 @@ impl Voters<'_> {
             let is_linked = |it: &NodeId| self.hears(*leader, *it) && self.hears(*it, *leader);
             ready.iter().copied().filter(is_linked).collect()
         };
-        let left = ready
+        let connected_ready = ready
             .iter()
             .map(reached)
             .max_by_key(Vec::len)
             .unwrap_or_default();
         let keeps_leader = self.group.leader.is_some_and(|it| intact.contains(&it));
-        (staying.len() < set.len() && left.len() < needed).then(|| Outage {
+        (staying.len() < set.len() && connected_ready.len() < needed).then(|| Outage {
             group: self.group.group,
             keyspace: self.group.keyspace.to_owned(),
             needed,
-            lacking: staying
+            unready: staying
                 .iter()
                 .copied()
-                .filter(|it| !left.contains(it))
+                .filter(|it| !connected_ready.contains(it))
                 .collect(),
-            left,
+            connected_ready,
             needs_recovery: intact.len() < needed,
             may_lose_writes: !keeps_leader && intact.len() + needed <= set.len(),
         })

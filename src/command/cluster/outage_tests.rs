@@ -74,7 +74,10 @@ fn a_voter_that_has_forgotten_counts_for_nothing() {
     });
     let outage = without(&snapshot, &[THREE]).unwrap();
     assert!(outage.may_lose_writes && outage.needs_recovery);
-    assert_eq!((outage.left, outage.lacking), (vec![ONE], vec![TWO]));
+    assert_eq!(
+        (outage.connected_ready, outage.unready),
+        (vec![ONE], vec![TWO])
+    );
 }
 
 #[test]
@@ -122,7 +125,10 @@ fn each_half_of_a_joint_configuration_needs_its_majority() {
         .unwrap()
         .joint
         .push(JointVoters::new(GROUP, halves));
-    assert_eq!(without(&snapshot, &[TWO, THREE]).unwrap().left, [ONE]);
+    assert_eq!(
+        without(&snapshot, &[TWO, THREE]).unwrap().connected_ready,
+        [ONE]
+    );
     assert_eq!(without(&snapshot, &[TWO, FOUR]), None);
 }
 
@@ -136,9 +142,12 @@ fn the_voters_that_an_open_change_wants_count_too() {
         .unwrap()
         .wanted
         .push((GROUP, vec![ONE, THREE, FOUR]));
-    assert_eq!(without(&snapshot, &[THREE, FOUR]).unwrap().left, [ONE]);
+    assert_eq!(
+        without(&snapshot, &[THREE, FOUR]).unwrap().connected_ready,
+        [ONE]
+    );
     // The wanted voter does not answer, has nothing that could be lost, and counts once it runs.
-    assert_eq!(without(&snapshot, &[THREE]).unwrap().lacking, [FOUR]);
+    assert_eq!(without(&snapshot, &[THREE]).unwrap().unready, [FOUR]);
     snapshot.quorums.get_mut(&ONE).unwrap().wanted[0].1 = vec![FOUR];
     assert!(!without(&snapshot, &[FOUR]).unwrap().may_lose_writes);
     snapshot.quorums.get_mut(&ONE).unwrap().wanted[0].1 = vec![ONE, THREE, FOUR];

@@ -88,7 +88,7 @@ impl ClusterSnapshot {
     /// counts as down.
     pub(crate) fn of(endpoints: &[String], deadline: Deadline) -> Result<Self, Failure> {
         let mut snapshot = Self::collect_with(endpoints, deadline, all_pages)?;
-        snapshot.ask_for_quorums(deadline.share(2));
+        snapshot.fetch_node_reports(deadline.share(2));
         snapshot.history_conflicts = snapshot.find_history_conflicts(endpoints, deadline.share(4));
         Ok(snapshot)
     }
@@ -165,7 +165,7 @@ impl ClusterSnapshot {
 
     /// Fills in `quorums`, `services` and `table`. A node that fails to answer is marked as down, because a missing
     /// report must not be taken to mean that its connections work.
-    fn ask_for_quorums(&mut self, deadline: Deadline) {
+    fn fetch_node_reports(&mut self, deadline: Deadline) {
         let nodes: Vec<(NodeId, String)> = self
             .up()
             .map(|(it, _)| (it.node, self.contact_address(it).to_owned()))
@@ -501,7 +501,7 @@ mod tests {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let mut snapshot = snapshot(&[], up(ONE, Vec::new()), down());
         snapshot.map.nodes[0].address = silent.local_addr().unwrap().to_string();
-        snapshot.ask_for_quorums(Deadline::after(std::time::Duration::from_millis(50)));
+        snapshot.fetch_node_reports(Deadline::after(std::time::Duration::from_millis(50)));
         assert_eq!(
             snapshot.failure(ONE).map(Failure::code),
             Some(Code::TimedOut)

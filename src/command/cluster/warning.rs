@@ -104,7 +104,7 @@ impl Warning {
             // is unhealthy, which is reported separately.
             let outages = outage(snapshot, groups, nodes, |_, _| true).into_iter();
             let misplaced = outages.filter(|it| {
-                it.left.len() + it.lacking.len() < it.needed && is_avoidable(it.group)
+                it.connected_ready.len() + it.unready.len() < it.needed && is_avoidable(it.group)
             });
             let count = misplaced.count();
             let text = format!(

@@ -113,7 +113,7 @@ impl Admission {
     ///
     /// # Errors
     /// Fails if a file is unreadable or invalid, or if the thread that watches the files cannot be started.
-    pub(crate) fn followed_certificates(
+    pub(crate) fn watched_certificates(
         &self,
         addresses: Vec<String>,
     ) -> Result<Option<Arc<Store>>, Failure> {
@@ -142,7 +142,7 @@ impl Admission {
     }
 
     /// Returns the options that the user has given as command-line arguments, except for the options that name files.
-    pub(crate) fn words(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn arguments(&self) -> impl Iterator<Item = String> {
         let flags = [
             ("--caller-roles", self.caller_roles),
             ("--open-probes", self.open_probes),

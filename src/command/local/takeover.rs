@@ -33,7 +33,7 @@ const NO_STORE: GroupId = GroupId::new(0);
 
 /// A node's knowledge of other programs on the ports of its door.
 #[derive(Clone)]
-pub(crate) struct Takeover {
+pub(crate) struct PortConflicts {
     awaits_import: Marker,
     first_opening: FirstOpening,
     ports: Vec<Port>,
@@ -55,7 +55,7 @@ struct Port {
     is_taken_now: bool,
 }
 
-impl Takeover {
+impl PortConflicts {
     /// Loads the recorded state from the data directory, and polls the ports once. Call this with the directory locked,
     /// and before other nodes can send requests to this node.
     pub(crate) fn begin(config: &Config) -> Self {

@@ -111,7 +111,7 @@ impl GatewayOptions {
     }
 
     /// Returns the options that the user has given, as command-line arguments.
-    pub(super) fn words(&self) -> Vec<String> {
+    pub(super) fn arguments(&self) -> Vec<String> {
         let time =
             |flag: &str, time: Option<Duration>| Some(format!("{flag}={}ms", time?.as_millis()));
         let given = [
@@ -149,7 +149,7 @@ impl Gateway {
         let _lines = logging::start(globals);
         let tls = self
             .admission
-            .followed_certificates(vec![address.to_string()])?;
+            .watched_certificates(vec![address.to_string()])?;
         let parent = self.node.parent_node.as_ref();
         let connect = |globals: &Globals| {
             self.options

@@ -108,7 +108,7 @@ impl Health {
 const FOUNDING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number by which `--wait` divides its total time to get the timeout of one check.
-const CHECKS_MIN: u32 = 4;
+const CHECK_TIMEOUT_DIVISOR: u32 = 4;
 
 /// The lower limit for the timeout of one check with `--wait`. A busy node may need this long to report its state.
 const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2);
@@ -116,7 +116,7 @@ const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// Returns the timeout of each check with `--wait`. A check gets only a share of the total time, because the state of a
 /// starting cluster changes quickly.
 fn check_timeout(timeout: Duration) -> Duration {
-    (timeout / CHECKS_MIN).max(CHECK_TIMEOUT_MIN)
+    (timeout / CHECK_TIMEOUT_DIVISOR).max(CHECK_TIMEOUT_MIN)
 }
 
 impl Report {

@@ -16,7 +16,7 @@ use super::protocol::accounts::PasswordRequest;
 use super::protocol::messages::{
     CampaignResponse, Empty, HealthRequest, LeaseId, LeaseResponse, RangeResponse, TxnRequest,
 };
-use super::protocol::{self, Body, Dialect, Message, RequestReader, ResponseWriter};
+use super::protocol::{self, Body, Encoding, Message, RequestReader, ResponseWriter};
 use super::store_access::StoreAccess;
 use super::{auth, range, required_roles, snapshot, tokens, txn, watch};
 use crate::memory_pool::Reservation;
@@ -53,7 +53,7 @@ pub(super) struct Call {
     /// The connection of the call. If the call carries a token, the token replaces the credential from the client's
     /// certificate.
     connection: Connection,
-    dialect: Dialect,
+    dialect: Encoding,
     reader: RequestReader,
     /// Whether the client asked to fail, instead of waiting, while the keyspace has no leader.
     needs_leader: bool,
@@ -65,7 +65,7 @@ impl Call {
     pub(super) fn new(
         door_state: Arc<DoorState>,
         mut connection: Connection,
-        dialect: Dialect,
+        dialect: Encoding,
         headers: &HeaderMap,
         body: Incoming,
     ) -> Self {
@@ -102,7 +102,7 @@ impl Call {
     }
 
     /// Runs a unary call. `serve` turns the decoded request into the response.
-    pub(super) async fn single<Q: Message, A: Message>(
+    pub(super) async fn unary<Q: Message, A: Message>(
         mut self,
         method: Method,
         serve: impl AsyncFnOnce(StoreAccess<'_>, Q, &mut Reservation) -> Result<A>,
@@ -111,7 +111,7 @@ impl Call {
         let (store, dialect) = (&door_state.store, self.dialect);
         // A large gRPC range response is encoded while it is sent, so it is in memory only once.
         let is_once =
-            dialect == Dialect::Grpc && TypeId::of::<A>() == TypeId::of::<RangeResponse>();
+            dialect == Encoding::Grpc && TypeId::of::<A>() == TypeId::of::<RangeResponse>();
         let mut reservation = store
             .pool
             .reserve_copies(if is_once { 1 } else { dialect.copies() });
@@ -144,7 +144,7 @@ impl Call {
 
     pub(super) fn txn(self, method: Method) -> impl Future<Output = Result<Response<Body>>> {
         let principal = self.connection.principal.clone();
-        self.single(
+        self.unary(
             method,
             async move |access: StoreAccess<'_>,
                         request: TxnRequest,
@@ -167,7 +167,7 @@ impl Call {
             access.require_login().await?;
             Ok(maintenance::members(access.store, own_address))
         };
-        self.single(method, serve).await
+        self.unary(method, serve).await
     }
 
     pub(super) async fn log_in(self, method: Method) -> Result<Response<Body>> {
@@ -181,7 +181,7 @@ impl Call {
                 }
                 answer
             };
-        self.single(method, serve).await
+        self.unary(method, serve).await
     }
 
     /// Runs a `Lock` or `Campaign` call. The call may wait for a long time, so it counts against the limit on watch
@@ -249,7 +249,7 @@ impl Call {
 
     async fn open(mut self, method: Method, kind: StreamKind) -> Result<Response<Body>> {
         match kind {
-            _ if self.dialect == Dialect::Json => {}
+            _ if self.dialect == Encoding::Json => {}
             StreamKind::Watch => {
                 let throttle = self.connection.throttle.clone();
                 self.reader
@@ -288,7 +288,7 @@ impl Call {
             .map_err(|_| TOO_MANY)?;
         let (mut writer, response) =
             protocol::stream(self.dialect, pool, Arc::clone(&self.connection.hang_up));
-        if let (StreamKind::KeepAlive, Dialect::Json) = (kind, self.dialect)
+        if let (StreamKind::KeepAlive, Encoding::Json) = (kind, self.dialect)
             && let Some(first) = self.renew_first().await?
         {
             writer.send(first).await?;

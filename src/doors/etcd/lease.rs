@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 
 /// The maximum number of renewals that are sent to the store at once. It is also the capacity of the queue, and the
 /// limit on the unanswered renewals of one stream.
-pub(super) const UNDER_WAY_MAX: usize = RENEWAL_COMMANDS_MAX * RENEWALS_MAX;
+pub(super) const IN_FLIGHT_MAX: usize = RENEWAL_COMMANDS_MAX * RENEWALS_MAX;
 
 /// A lease renewal that is queued for the next batch.
 pub(super) struct Renewal {
@@ -87,7 +87,7 @@ impl<'a> Renewer<'a> {
     ) -> Result<()> {
         let mut is_open = true;
         while is_open || self.under_way > 0 {
-            let has_capacity = is_open && self.under_way < UNDER_WAY_MAX;
+            let has_capacity = is_open && self.under_way < IN_FLIGHT_MAX;
             tokio::select! {
                 biased;
                 mut next = self.answers.recv() => {
@@ -253,7 +253,7 @@ pub(super) async fn all(
 /// queue is closed.
 pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) {
     let mut batch = Vec::new();
-    while renewals.recv_many(&mut batch, UNDER_WAY_MAX).await > 0 {
+    while renewals.recv_many(&mut batch, IN_FLIGHT_MAX).await > 0 {
         // Renewals wait in the queue during an outage. A lease must not be extended if its client has left meanwhile.
         batch.retain(|it: &Renewal| !it.answers.is_closed());
         let commands = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_all(store, it))).await;

@@ -6,7 +6,7 @@
 
 use super::failure::Result;
 use super::protocol::messages::{KeyValue, RangeRequest, RangeResponse, RangeStreamResponse};
-use super::protocol::{Dialect, ResponseWriter};
+use super::protocol::{Encoding, ResponseWriter};
 use super::remaining_counts::RemainingCounts;
 use super::sessions::Sessions;
 use super::store::Store;
@@ -129,7 +129,7 @@ pub(super) async fn range_stream(
     Operation::Range(&request).check(0)?;
     let (mut scan, mut reservation) = (
         Scan::of(access, &request),
-        access.store.pool.reserve_copies(Dialect::Json.copies()),
+        access.store.pool.reserve_copies(Encoding::Json.copies()),
     );
     scan.is_leaderless = request.serializable && access.store.situation().is_none();
     let message = |response| RangeStreamResponse {

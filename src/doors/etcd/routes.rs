@@ -5,7 +5,7 @@ use super::door_state::{Connection, DoorState, Port};
 use super::failure::Failure;
 use super::metrics::{self, Method};
 use super::protocol::messages::{CampaignResponse, LockResponse};
-use super::protocol::{self, Body, Dialect};
+use super::protocol::{self, Body, Encoding};
 use super::{auth, election, lease, maintenance, probes, range, txn};
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue, ORIGIN};
@@ -22,8 +22,8 @@ pub(super) fn respond(
 ) -> impl Future<Output = Response<Body>> {
     let is_grpc = |it: &HeaderValue| it.as_bytes().starts_with(b"application/grpc");
     let dialect = match request.headers().get(CONTENT_TYPE).is_some_and(is_grpc) {
-        true => Dialect::Grpc,
-        false => Dialect::Json,
+        true => Encoding::Grpc,
+        false => Encoding::Json,
     };
     let answer = begin(&state, request, connection, dialect);
     async move {
@@ -39,7 +39,7 @@ fn begin(
     state: &Arc<DoorState>,
     request: Request<Incoming>,
     connection: Connection,
-    dialect: Dialect,
+    dialect: Encoding,
 ) -> ResponseFuture {
     let (head, body) = request.into_parts();
     if head.method != hyper::Method::POST || connection.port == Port::Metrics {
@@ -69,7 +69,7 @@ fn begin(
 
 /// Builds the response for a failed call. Clients compare error messages exactly, so the details of a lack of space go
 /// into a separate header.
-async fn refuse(state: &DoorState, dialect: Dialect, failure: &Failure) -> Response<Body> {
+async fn refuse(state: &DoorState, dialect: Encoding, failure: &Failure) -> Response<Body> {
     state.metrics.note_failure(failure.code);
     let mut response = protocol::refusal(dialect, failure);
     if let Some(text) = state.store.describe_lack_of_space(failure).await
@@ -101,7 +101,7 @@ const fn method(service: &'static str, name: &'static str, kind: &'static str) -
 
 macro_rules! unary {
     ($call:ident, $service:expr, $name:expr, $serve:expr) => {
-        Box::pin($call.single(method($service, $name, "unary"), $serve))
+        Box::pin($call.unary(method($service, $name, "unary"), $serve))
     };
 }
 

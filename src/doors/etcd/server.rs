@@ -117,7 +117,7 @@ impl Door {
             &["h2", "http/1.1"],
             settings.takes_tls12,
         )?;
-        let (renewals, waiting) = mpsc::channel(lease::UNDER_WAY_MAX);
+        let (renewals, waiting) = mpsc::channel(lease::IN_FLIGHT_MAX);
         let door_state = Arc::new(DoorState::new(self.store, renewals, BodyWorker::start()?));
         self.runtime.block_on(async {
             let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(&door_state));

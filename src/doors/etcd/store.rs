@@ -176,7 +176,7 @@ impl Store {
 
     /// Returns why the replica on the door's node is unhealthy. The store may still respond through other replicas.
     pub(super) fn trouble(&self) -> Option<String> {
-        self.members.as_ref()?.trouble()
+        self.members.as_ref()?.health_problem()
     }
 
     /// Fails if the replica on the door's node, or a replica outside the member list, is unhealthy. This is the check

@@ -48,7 +48,7 @@ const PINGS: u32 = 4;
 const MESSAGES_PER_PING: u64 = 8;
 
 /// A timeout that is long enough to mean no deadline.
-const FOR_EVER: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
+const NO_DEADLINE: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 
 /// An open session whose connection has not been upgraded to a WebSocket yet.
 pub(super) struct Socket {
@@ -319,7 +319,7 @@ impl SocketLoop {
                 u64::try_from(self.socket.session.timeout().as_nanos()).expect("it is short");
             self.held_until_ns = Some(now_ns() + timeout_ns);
         }
-        let session = self.socket.session.within(FOR_EVER);
+        let session = self.socket.session.within(NO_DEADLINE);
         let fate = session
             .submit_encoded(operation.id(), request.bytes, until)
             .await;

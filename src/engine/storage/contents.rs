@@ -154,7 +154,7 @@ pub struct LogContents<D: Disk> {
     pub held: Vec<SegmentEntry>,
     /// Whether a segment was lost and nothing shows which batches it held. If so, segments are freed oldest first,
     /// because the next recovery could mistake a freed segment for a lost one.
-    pub is_damaged: bool,
+    pub has_unidentified_loss: bool,
     /// The replicas in this log, sorted by group. Damaged replicas are left out.
     pub groups: Vec<GroupContents>,
 }

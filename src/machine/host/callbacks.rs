@@ -133,7 +133,7 @@ impl Host {
 
     /// Adds the events that a callback has published to the queues of their sessions.
     fn deliver_events(&mut self, entry: Entry, effects: &mut SideEffects) {
-        let mut waiting = core::mem::take(&mut effects.publications.waiting);
+        let mut waiting = core::mem::take(&mut effects.publications.queued);
         for receivers in waiting.chunk_by(|one, next| one.ordinal == next.ordinal) {
             let bytes = &effects.events[receivers[0].payload.clone()];
             let event = Event {
@@ -155,7 +155,7 @@ impl Host {
             }
         }
         waiting.clear();
-        effects.publications.waiting = waiting;
+        effects.publications.queued = waiting;
     }
 
     /// Returns whether the host itself ends a session with the policy `Overflow::EndSession` when the session's event

@@ -113,7 +113,10 @@ impl Host {
             cached.digest = CommandDigest::of(command);
         }
         if command.level == Level::Linearizable && answers.events().len() > timer_event_count {
-            cached = cached.awaiting(awaited(entry, &answers.events()[timer_event_count..]));
+            cached = cached.awaiting(events_to_await(
+                entry,
+                &answers.events()[timer_event_count..],
+            ));
         }
         self.sessions.cache_output(slot, cached);
         Ok(code)
@@ -294,7 +297,7 @@ fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers)
 /// Returns the events for which the answer to a linearizable command must wait: the last of `events` for each receiving
 /// session.
 #[inline(never)]
-fn awaited(entry: Entry, events: &[(SessionId, u64)]) -> Awaited {
+fn events_to_await(entry: Entry, events: &[(SessionId, u64)]) -> Awaited {
     let mut last = BTreeMap::new();
     last.extend(events.iter().copied());
     Awaited {

@@ -70,7 +70,7 @@ pub struct Host {
     pub(crate) limits: Limits,
     /// The maximum output size of each command according to the group's settings. `None` if this binary declares the
     /// same sizes.
-    pub(crate) outputs: Option<Box<[OutputLimit]>>,
+    pub(crate) output_limits: Option<Box<[OutputLimit]>>,
     pub(crate) rules: Rules,
     /// The version of the state machine that the group uses.
     pub(crate) version: u32,
@@ -234,7 +234,7 @@ impl Host {
             options: Arc::from([]),
             type_state: TypeState::default(),
             limits: Limits::default(),
-            outputs: None,
+            output_limits: None,
             rules: Rules::FIRST,
             version: machine_type.version,
             guard,

@@ -122,10 +122,11 @@ impl KeepAlives {
             refresh.events_received().max(before.events_received()),
         );
         let (sessions, slot) = (&host.sessions, host.sessions.find(refresh.session()));
-        let due_at = match slot.is_some_and(|it| sessions.floors().extends(sessions.at(it))) {
-            true => now,
-            false => now.plus_ns(timeout_ns / REFRESH_DIVISOR),
-        };
+        let due_at =
+            match slot.is_some_and(|it| sessions.floors().relies_on_extension(sessions.at(it))) {
+                true => now,
+                false => now.plus_ns(timeout_ns / REFRESH_DIVISOR),
+            };
         self.due_at = Some(self.due_at.map_or(due_at, |earlier| earlier.min(due_at)));
         self.waiting
             .insert(refresh.session(), LastKeepAlive { refresh, at: now });

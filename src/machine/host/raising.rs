@@ -86,7 +86,8 @@ impl Host {
         self.options = Arc::from(settings.options);
         self.serial_base = self.serial_base.max(serial_base(settings.era().into()));
         let outputs = settings.outputs_of_commands();
-        self.outputs = (outputs != self.machine_type.declared_outputs()).then(|| outputs.into());
+        self.output_limits =
+            (outputs != self.machine_type.declared_outputs()).then(|| outputs.into());
     }
 
     /// Returns the rules (the cluster version) that the group uses.
@@ -156,7 +157,7 @@ impl Host {
     /// Returns the group's current settings, encoded.
     pub(crate) fn settings(&self) -> Vec<u8> {
         let declared: Vec<OutputLimit>;
-        let outputs = if let Some(outputs) = &self.outputs {
+        let outputs = if let Some(outputs) = &self.output_limits {
             &outputs[..]
         } else {
             declared = self.machine_type.declared_outputs();
@@ -234,7 +235,7 @@ impl Host {
     /// returns the size that this binary declares.
     pub(crate) fn largest_output(&self, operation: OperationId) -> usize {
         let declared = || (self.machine_type.output_bytes_max)(operation).unwrap_or(0);
-        let in_force = self.outputs.as_ref().and_then(|outputs| {
+        let in_force = self.output_limits.as_ref().and_then(|outputs| {
             let at = outputs.binary_search_by_key(&operation, OutputLimit::operation);
             at.ok().map(|at| outputs[at].bytes_max())
         });
@@ -254,7 +255,7 @@ impl Host {
                 .is_ok()
         };
         let is_missing = || {
-            let outputs = self.outputs.as_deref();
+            let outputs = self.output_limits.as_deref();
             outputs.is_some_and(|outputs| !is_listed(outputs))
         };
         self.version < self.machine_type.version

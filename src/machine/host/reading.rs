@@ -416,7 +416,7 @@ impl Host {
     pub fn kept_bytes(&self, session: SessionId, acknowledged_below: SequenceNumber) -> u64 {
         let slot = self.sessions.find(session);
         slot.map_or(0, |slot| {
-            self.sessions.at(slot).kept_bytes(acknowledged_below)
+            self.sessions.at(slot).cached_bytes_from(acknowledged_below)
         })
     }
 

@@ -76,7 +76,7 @@ impl Host {
                     self.sessions.begin(id, open, entry.time);
                 }
                 self.expiry
-                    .on_opened(id, entry.time.plus_ns(open.timeout_ns()));
+                    .add_reminder(id, entry.time.plus_ns(open.timeout_ns()));
                 self.expiry.prune(&self.sessions);
                 self.notify_machine(entry, id, SessionChange::Opened, answers)?;
                 (Some(id), Code::Output)

@@ -98,7 +98,7 @@ impl CallbackScope<'_> {
                 continue;
             };
             events.extend_from_slice(&session.number().to_le_bytes());
-            publications.waiting.push(QueuedEvent {
+            publications.queued.push(QueuedEvent {
                 session,
                 slot,
                 ordinal: publications.count,

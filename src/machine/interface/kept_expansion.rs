@@ -83,30 +83,31 @@ pub const fn since<M: ApplyKept<C>, C>() -> u32 {
     M::SINCE
 }
 
-/// Upgrades a machine to its newest version. A machine without kept commands is recreated by `anew`. A machine with
+/// Upgrades a machine to its newest version. A machine without kept commands is recreated by `recreate`. A machine with
 /// kept commands (`keeps`) gets `on_raise` instead, because recreating it would drop its handles and so release their
 /// entries.
 pub fn raise<M: Machine>(
     (mut machine, keeps): (M, bool),
     options: M::Options,
-    anew: impl FnOnce(M, M::Options) -> M,
+    recreate: impl FnOnce(M, M::Options) -> M,
 ) -> M {
     let keeps = keeps && !mutant::is(Mutant::RaiseDropsHandles);
     if !keeps {
-        return anew(machine, options);
+        return recreate(machine, options);
     }
     machine.on_raise(options);
     machine
 }
 
-/// Gives a machine new options. A machine without kept commands is recreated by `anew`, and any other gets `on_alter`.
+/// Gives a machine new options. A machine without kept commands is recreated by `recreate`, and any other gets
+/// `on_alter`.
 pub fn alter<M: Operations>(
     mut machine: M,
     options: M::Options,
-    anew: impl FnOnce(M, M::Options) -> M,
+    recreate: impl FnOnce(M, M::Options) -> M,
 ) -> M {
     if !M::HAS_KEPT_COMMANDS {
-        return anew(machine, options);
+        return recreate(machine, options);
     }
     machine.on_alter(options);
     machine

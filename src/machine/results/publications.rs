@@ -27,7 +27,7 @@ pub(crate) struct QueuedEvent {
 #[derive(Debug, Default)]
 pub(crate) struct Publications {
     /// The events that the current callback has published, and that have not been added to their sessions yet.
-    pub(crate) waiting: Vec<QueuedEvent>,
+    pub(crate) queued: Vec<QueuedEvent>,
     /// The number of events that this entry has published so far. An event for several sessions counts once.
     pub(crate) count: u64,
     /// For each event that was added to a session: the session, and the sequence number of the event in that session.
@@ -42,7 +42,7 @@ pub(crate) struct Publications {
 impl Publications {
     pub(crate) const fn new() -> Self {
         Self {
-            waiting: Vec::new(),
+            queued: Vec::new(),
             count: 0,
             delivered: Vec::new(),
             overflowed: Vec::new(),
@@ -62,7 +62,7 @@ impl Publications {
     /// Discards the data of the previous entry. That includes queued events, which remain if a callback has panicked.
     pub(crate) fn clear(&mut self) {
         if !mutant::is(Mutant::SkippedPublishes) {
-            self.waiting.clear();
+            self.queued.clear();
         }
         self.count = 0;
         self.missed = None;

@@ -27,7 +27,7 @@ pub(crate) struct ExpiryQueue {
 
 impl ExpiryQueue {
     /// Adds a reminder to check `session` at `deadline`.
-    pub(crate) fn on_opened(&mut self, session: SessionId, deadline: LogTime) {
+    pub(crate) fn add_reminder(&mut self, session: SessionId, deadline: LogTime) {
         self.reminders.push(Reverse((deadline, session)));
     }
 
@@ -52,11 +52,11 @@ impl ExpiryQueue {
             let session = sessions.at(slot);
             let deadline = sessions.refreshed(session).plus_ns(session.timeout_ns);
             if deadline > now {
-                self.on_opened(id, deadline);
+                self.add_reminder(id, deadline);
                 continue;
             }
             let again = now.plus_ns(session.timeout_ns / REPORT_AGAIN_DIVISOR + 1);
-            self.on_opened(id, again);
+            self.add_reminder(id, again);
             return Some(id);
         }
     }

@@ -42,7 +42,7 @@ impl TimeoutFloors {
 
     /// Returns whether the timeout of `session` relies on an extension, because the session has had no refresh or
     /// activity since.
-    pub(crate) fn extends(self, session: &Session) -> bool {
+    pub(crate) fn relies_on_extension(self, session: &Session) -> bool {
         session.refreshed.max(self.refreshed) < self.extended
     }
 

@@ -192,20 +192,20 @@ impl Session {
 
     /// Returns the total size of the outputs that would remain if those with sequence numbers below `below` were
     /// dropped.
-    pub(crate) fn kept_bytes(&self, below: SequenceNumber) -> u64 {
+    pub(crate) fn cached_bytes_from(&self, below: SequenceNumber) -> u64 {
         let gone = below
             .number()
             .saturating_sub(self.acknowledged_below.number());
         let gone = usize::try_from(gone).unwrap_or(usize::MAX);
         let kept = self.outputs.iter().skip(gone);
-        let kept_bytes = kept.map(CachedOutput::cached_bytes).sum();
+        let cached_bytes_from = kept.map(CachedOutput::cached_bytes).sum();
         assert!(
-            kept_bytes <= self.cached_bytes,
-            "session {} would keep {kept_bytes} bytes of {}",
+            cached_bytes_from <= self.cached_bytes,
+            "session {} would keep {cached_bytes_from} bytes of {}",
             self.id,
             self.cached_bytes
         );
-        kept_bytes
+        cached_bytes_from
     }
 
     /// Returns the cached outputs, in ascending order from `acknowledged_below`.
@@ -406,7 +406,7 @@ mod tests {
     fn what_would_be_kept_is_what_an_acknowledgement_keeps() {
         for below in [0, 1, 3, 6, 100] {
             let mut session = session_with(5);
-            let told = session.kept_bytes(SequenceNumber::new(below));
+            let told = session.cached_bytes_from(SequenceNumber::new(below));
             session.acknowledge(SequenceNumber::new(below));
             assert_eq!(told, session.cached_bytes(), "below {below}");
         }

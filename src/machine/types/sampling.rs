@@ -46,7 +46,7 @@ pub struct Sampler {
     node_choices: Vec<NodeChoices>,
     /// The index in `nodes` of each type, by its form (such as struct or list), its name, and the type name of its
     /// visitor.
-    numbers: BTreeMap<(&'static str, &'static str, &'static str), usize>,
+    node_indexes: BTreeMap<(&'static str, &'static str, &'static str), usize>,
     pub(crate) exploration: Exploration,
     run: Run,
 }
@@ -257,7 +257,7 @@ impl Sampler {
         listed: &'static [&'static str],
     ) -> usize {
         let (form, name, _) = key;
-        *self.numbers.entry(key).or_insert_with(|| {
+        *self.node_indexes.entry(key).or_insert_with(|| {
             let (variants, choices) = match form {
                 STRUCT => (1, 1),
                 ENUM => (listed.len(), listed.len()),

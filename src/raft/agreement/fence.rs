@@ -70,7 +70,7 @@ impl Replica {
     /// Marks this replica as split. The caller has found that the committed entries belong to two diverged histories of
     /// the group. Does nothing before `enable_healing`.
     pub fn on_mixed_histories(&mut self, effects: &mut Vec<Effect>) {
-        if self.memory.healing_enabled && self.standing() != Standing::Split {
+        if self.memory.detects_rollbacks && self.standing() != Standing::Split {
             self.memory.evidence = None;
             self.lose_standing(Standing::Split, effects);
             self.finish_input(effects);
@@ -85,7 +85,7 @@ impl Replica {
     pub fn on_disk_rollback(&mut self, effects: &mut Vec<Effect>) -> bool {
         let is_other = |number: ReplicaNumber| u64::from(number != self.number);
         let can_return =
-            self.memory.healing_enabled && quorum::reached(self.configuration(), is_other) > 0;
+            self.memory.detects_rollbacks && quorum::reached(self.configuration(), is_other) > 0;
         if can_return && self.standing() == Standing::Intact {
             self.lose_standing(Standing::Fenced, effects);
             self.drop_own_tail(effects);
@@ -106,7 +106,7 @@ impl Replica {
     /// Returns whether this replica must ignore appends because it is split. Until lineages (the terms of two logs) are
     /// compared, a split replica still processes appends, because only the leader's entries can show it the
     /// contradiction.
-    pub(crate) fn is_set_aside(&self) -> bool {
+    pub(crate) fn ignores_appends(&self) -> bool {
         self.hard_state.standing == Standing::Split && self.compares_lineages()
     }
 
@@ -296,7 +296,7 @@ impl Replica {
         let is_current = it.term == self.hard_state.term && self.is_leader();
         if is_current
             && differs
-            && self.memory.healing_enabled
+            && self.memory.detects_rollbacks
             && self.configuration().is_voter(from)
         {
             self.split(from, it.committed, effects);

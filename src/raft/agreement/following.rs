@@ -137,7 +137,7 @@ impl Replica {
             self.answer_heartbeat(from, NO_ROUND, Index::ZERO, effects);
         } else if self.follow(from, effects) {
             self.commit_up_to(heartbeat.commit_index, effects);
-            self.note_stable(heartbeat.stable_index);
+            self.advance_stable_index(heartbeat.stable_index);
             let proven = self.proven();
             self.answer_heartbeat(from, heartbeat.round, proven, effects);
             self.on_round(from, heartbeat.round, effects);
@@ -231,12 +231,12 @@ impl Replica {
             append.term,
             self.hard_state.term
         );
-        if self.is_set_aside() {
+        if self.ignores_appends() {
             return;
         }
         if !self.matches_at(append.previous) {
             let index = append.previous.index;
-            if self.memory.healing_enabled && index <= self.commit_index {
+            if self.memory.detects_rollbacks && index <= self.commit_index {
                 return self.report_contradiction(from, index, effects);
             }
             return self.refuse_append(from, append, effects);
@@ -247,7 +247,7 @@ impl Replica {
                 let index = entries
                     .get(at)
                     .map_or(Index::ZERO, |entry| entry.position.index);
-                if self.memory.healing_enabled && index <= self.commit_index {
+                if self.memory.detects_rollbacks && index <= self.commit_index {
                     return self.report_contradiction(from, index, effects);
                 }
                 if index <= self.commit_index.max(self.proven()) {
@@ -271,7 +271,7 @@ impl Replica {
             follower.proven = follower.proven.max(last);
         }
         self.commit_up_to(append.commit_index, effects);
-        self.note_stable(append.stable_index);
+        self.advance_stable_index(append.stable_index);
         self.accept_append(from, append, (last, mode), effects);
     }
 
@@ -401,7 +401,7 @@ impl Replica {
 
     /// Adopts the leader's stable index (up to which all members but the passive ones have the log on disk), capped at
     /// the local commit index.
-    fn note_stable(&mut self, stable_index: Index) {
+    fn advance_stable_index(&mut self, stable_index: Index) {
         self.stable_index = self.stable_index.max(stable_index.min(self.commit_index));
     }
 

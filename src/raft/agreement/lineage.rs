@@ -161,7 +161,7 @@ impl Replica {
         state
             .past_terms
             .mark(term, u32::from_le_bytes([a, b, c, d]));
-        self.write_memory(effects);
+        self.save_recollections(effects);
         let members: Vec<ReplicaNumber> = self.progress().map(|it| it.number).collect();
         for member in members {
             self.send_own_lineage(member, effects);
@@ -273,7 +273,7 @@ impl Replica {
         if past != state.past_terms {
             state.past_terms = past;
             // Save the mark of a term before any entries of that term are written.
-            self.write_memory(effects);
+            self.save_recollections(effects);
         }
         if let Some(from) = conflict {
             self.stand_aside_in_doubt(from, effects);
@@ -361,7 +361,7 @@ impl Replica {
             change(&mut state.losses);
         }
         if self.possible_losses() != before {
-            self.write_memory(effects);
+            self.save_recollections(effects);
         }
     }
 

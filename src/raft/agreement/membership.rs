@@ -26,7 +26,7 @@ use crate::interface::effects::Effect;
 use crate::interface::entry::EntryKind;
 use crate::interface::message::Round;
 use crate::interface::plan::{LearnerIntent, Plan};
-use crate::replica::{ProposedEntry, Replica, in_force, write_not_leader};
+use crate::replica::{ProposedEntry, Replica, current_configuration, write_not_leader};
 use crate::state::progress::Progress;
 use crate::state::quorum;
 use crate::state::role::RoleState;
@@ -206,7 +206,7 @@ impl Replica {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        let configuration = in_force(&self.configurations);
+        let configuration = current_configuration(&self.configurations);
         let mut has_probes = false;
         for (number, progress) in &mut leader.members {
             if !configuration.is_voter(*number) && progress.confirmed() == Round(0) {

@@ -18,7 +18,7 @@
 
 use crate::interface::effects::{Effect, ReadId, ReadRefusal};
 use crate::interface::message::{Message, ReadIndex, ReadIndexResponse, Round};
-use crate::replica::{Replica, in_force};
+use crate::replica::{Replica, current_configuration};
 use crate::state::held_messages::HeldMessage;
 use crate::state::progress::Progress;
 use crate::state::quorum;
@@ -163,7 +163,7 @@ impl Replica {
             "{round:?} is awaited, and never left"
         );
         let own_round = leader.round;
-        let confirmed = quorum::reached(in_force(configurations), |number| {
+        let confirmed = quorum::reached(current_configuration(configurations), |number| {
             let otherwise = if number == *own { own_round } else { Round(0) };
             leader
                 .progress(number)

@@ -56,10 +56,10 @@ impl Replica {
     /// Enables the detection of disk rollbacks, and asks the other members what they remember about this replica. Call
     /// this once all members understand the messages involved. Further calls have no effect.
     pub fn enable_healing(&mut self, effects: &mut Vec<Effect>) {
-        if self.memory.healing_enabled {
+        if self.memory.detects_rollbacks {
             return;
         }
-        self.memory.healing_enabled = true;
+        self.memory.detects_rollbacks = true;
         self.begin_recall();
         if self.memory.is_newly_created
             && let Some(recall) = &mut self.memory.recall
@@ -102,13 +102,13 @@ impl Replica {
     pub fn on_new_connection(&mut self, member: ReplicaNumber) -> Option<Message> {
         self.record_promises(member);
         if let RoleState::Leader(leader) = &mut self.role {
-            leader.forget(member);
+            leader.reset_member(member);
             if let Some(progress) = leader.progress_mut(member) {
                 progress.awaits_first_response = true;
             }
         }
         self.memory
-            .healing_enabled
+            .detects_rollbacks
             .then(|| self.recollection_of(member))
     }
 
@@ -223,7 +223,7 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) {
         let promises = it.promises;
-        let is_reminder = self.memory.healing_enabled && promises.answered > Term::ZERO;
+        let is_reminder = self.memory.detects_rollbacks && promises.answered > Term::ZERO;
         if (is_reminder || self.memory.recall.is_some()) && self.has_forgotten(&promises) {
             self.become_fenced(Evidence { by: from, promises }, effects);
         }
@@ -331,7 +331,7 @@ impl Replica {
     /// Copies the promises of `member` from the leader's `Progress` into the memory, so that they survive when the
     /// `Progress` is reset or dropped.
     pub(crate) fn record_promises(&mut self, member: ReplicaNumber) {
-        if self.memory.healing_enabled
+        if self.memory.detects_rollbacks
             && let Some(promised) = self.promises_in_term(member)
         {
             self.memory.add(member, promised);
@@ -340,7 +340,7 @@ impl Replica {
 
     /// Copies the promises of all members from the leader's `Progress` into the memory.
     pub(crate) fn record_all_promises(&mut self) {
-        if !self.memory.healing_enabled || !self.is_leader() {
+        if !self.memory.detects_rollbacks || !self.is_leader() {
             return;
         }
         let members: Vec<_> = self.configuration().members().collect();
@@ -373,16 +373,16 @@ impl Replica {
     /// then also reports its own progress to the other members. Called in every round.
     pub(crate) fn write_memory_if_due(&mut self, effects: &mut Vec<Effect>) {
         let is_due = self.memory.since_write_ticks >= self.options.memory_write_ticks.number();
-        if !self.memory.healing_enabled || !is_due || !self.has_unsaved_memory() {
+        if !self.memory.detects_rollbacks || !is_due || !self.has_unsaved_memory() {
             return;
         }
         self.memory.since_write_ticks = 0;
-        self.write_memory(effects);
+        self.save_recollections(effects);
         self.broadcast_leader_progress(effects);
     }
 
     /// Emits `Effect::SaveMemory` with the current memory, whether or not a save is due.
-    pub(crate) fn write_memory(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn save_recollections(&mut self, effects: &mut Vec<Effect>) {
         self.record_all_promises();
         let (committed, lineage) = (self.committed_and_durable(), self.lineage_to_remember());
         let Self {
@@ -393,7 +393,9 @@ impl Replica {
         } = self;
         let is_member =
             |member| member != *own && configurations.iter().any(|(_, it)| it.is_member(member));
-        let memory = memory.take_snapshot(committed, lineage, is_member).encode();
+        let memory = memory
+            .take_for_saving(committed, lineage, is_member)
+            .encode();
         effects.push(Effect::SaveMemory { memory });
     }
 
@@ -404,7 +406,7 @@ impl Replica {
             self.promises_in_term(member)
                 .is_some_and(|promised| known.merge(promised) != known)
         };
-        self.memory.healing_enabled
+        self.memory.detects_rollbacks
             && (self.memory.is_stale(self.committed_and_durable())
                 || self.is_leader()
                     && self
@@ -444,7 +446,7 @@ impl Replica {
     }
 
     pub(crate) fn on_leader_progress(&mut self, from: ReplicaNumber, progress: LeaderProgress) {
-        if self.memory.healing_enabled {
+        if self.memory.detects_rollbacks {
             let seen = MemberPromises {
                 committed: progress.committed,
                 answered: progress.term,

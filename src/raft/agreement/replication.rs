@@ -48,7 +48,7 @@ const RECORD_HEADER_BYTES: u32 = 32;
 
 /// How long a member may answer heartbeats but not an append before the append is considered lost, in multiples of
 /// `Options::round_trip_ticks`.
-const LOSS_HEARTBEATS: u32 = 2;
+const LOSS_ROUND_TRIPS: u32 = 2;
 
 impl Replica {
     /// Returns whether `flush` has anything to send. Calling `flush` when this is false is harmless.
@@ -210,7 +210,7 @@ impl Replica {
             sticky_ticks,
             applies,
         };
-        let timeout_ticks = self.options.round_trip_ticks() * LOSS_HEARTBEATS;
+        let timeout_ticks = self.options.round_trip_ticks() * LOSS_ROUND_TRIPS;
         if self.responder_progress(from, term, round).is_none()
             || !self.update_member_standing(from, fenced, effects)
         {
@@ -290,10 +290,11 @@ impl Replica {
         );
         let is_own_term = self.log.term_at(reached) == Some(self.hard_state.term);
         let is_own_term = is_own_term || mutant::is(Mutant::OldTermByCounting);
-        let is_founding = || matches!(self.configurations.as_slice(), [(Index::ZERO, _)]);
+        let has_initial_configuration =
+            || matches!(self.configurations.as_slice(), [(Index::ZERO, _)]);
         match is_own_term {
             true => reached,
-            false if is_founding() => on_all_members,
+            false if has_initial_configuration() => on_all_members,
             false => Index::ZERO,
         }
     }

@@ -209,7 +209,7 @@ fn a_lost_append_is_sent_again() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
     stage.propose();
     assert_eq!(ranges_to_2(&mut stage), [(2, 3, false)]);
-    stage.tick(LOSS_HEARTBEATS * HEARTBEAT_TICKS);
+    stage.tick(LOSS_ROUND_TRIPS * HEARTBEAT_TICKS);
     stage.confirm(2, Round(1), 2);
     assert_eq!(ranges_to_2(&mut stage), [(2, 3, false)]);
 }
@@ -219,7 +219,7 @@ fn a_lost_answer_is_asked_for_again_without_the_entries() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
     stage.propose();
     assert_eq!(ranges_to_2(&mut stage), [(2, 3, false)]);
-    stage.tick(LOSS_HEARTBEATS * HEARTBEAT_TICKS);
+    stage.tick(LOSS_ROUND_TRIPS * HEARTBEAT_TICKS);
     stage.confirm(2, Round(1), 3);
     assert_eq!(ranges_to_2(&mut stage), [(3, 3, false)]);
     stage.prove(2, 3);

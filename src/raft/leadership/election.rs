@@ -34,7 +34,7 @@ use crate::interface::message::{
     Message, PreVote, PreVoteResponse, RequestVote, RequestVoteResponse, TimeoutNow,
 };
 use crate::leadership::transitions::ElectionCause;
-use crate::replica::{Replica, in_force};
+use crate::replica::{Replica, current_configuration};
 use crate::state::durability::STALLED_WRITE_ELECTIONS;
 use crate::state::quorum::Tally;
 use crate::state::role::RoleState;
@@ -98,7 +98,7 @@ impl Replica {
         response: PreVoteResponse,
         effects: &mut Vec<Effect>,
     ) {
-        let configuration = in_force(&self.configurations);
+        let configuration = current_configuration(&self.configurations);
         let RoleState::PreCandidate(campaign) = &mut self.role else {
             return;
         };
@@ -223,7 +223,7 @@ impl Replica {
     }
 
     fn count_vote(&mut self, from: ReplicaNumber, granted: bool, effects: &mut Vec<Effect>) {
-        let configuration = in_force(&self.configurations);
+        let configuration = current_configuration(&self.configurations);
         let RoleState::Candidate(campaign) = &mut self.role else {
             return;
         };
@@ -324,12 +324,12 @@ impl Replica {
         // own slot in it. With fewer than two rounds the timeout would not be random, so the voter draws from the whole
         // range instead.
         let slot_ticks = self.options.election_slot_ticks.number();
-        let round_ticks = slot_ticks * count;
-        let rounds = (max - min).checked_div(round_ticks).unwrap_or(0);
+        let cycle_ticks = slot_ticks * count;
+        let cycles = (max - min).checked_div(cycle_ticks).unwrap_or(0);
         self.election_ticks = 0;
-        self.election_timeout_ticks = if rounds > 1 {
-            let round = self.random.between(0, rounds);
-            min + round * round_ticks + before % count * slot_ticks
+        self.election_timeout_ticks = if cycles > 1 {
+            let round = self.random.between(0, cycles);
+            min + round * cycle_ticks + before % count * slot_ticks
         } else {
             self.random.between(min, max)
         };

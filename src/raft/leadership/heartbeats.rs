@@ -35,7 +35,7 @@ impl Replica {
     /// tick. Also does nothing while appends are replacing heartbeats, because the group will probably not need one.
     pub fn heartbeat_early(&mut self, effects: &mut Vec<Effect>) {
         if let RoleState::Leader(leader) = &self.role
-            && leader.heartbeat_ticks > 0
+            && leader.ticks_since_round > 0
             && !(leader.is_round_of_append && leader.append_rounds_ticks > 0)
         {
             self.send_heartbeats(effects);
@@ -50,7 +50,7 @@ impl Replica {
             return;
         };
         let is_due_soon =
-            leader.heartbeat_ticks >= self.options.heartbeat_ticks.number().div_ceil(2);
+            leader.ticks_since_round >= self.options.heartbeat_ticks.number().div_ceil(2);
         if !is_due_soon || leader.append_rounds_ticks == 0 || leader.members.is_empty() {
             return;
         }

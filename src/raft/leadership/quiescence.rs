@@ -95,7 +95,7 @@ impl Replica {
         self.since_leader_ticks = 0;
         match &mut self.role {
             RoleState::Leader(leader) => {
-                leader.heartbeat_ticks = 0;
+                leader.ticks_since_round = 0;
                 let timeout_ticks = self.options.election_ticks_min.number();
                 let members = leader.members.iter_mut().map(|(_, member)| member);
                 members

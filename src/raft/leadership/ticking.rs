@@ -121,7 +121,7 @@ impl Replica {
                 for (_, progress) in &mut leader.members {
                     progress.count_ticks(ticks, repeat_ticks);
                 }
-                leader.heartbeat_ticks = leader.heartbeat_ticks.saturating_add(ticks);
+                leader.ticks_since_round = leader.ticks_since_round.saturating_add(ticks);
                 leader.append_rounds_ticks = leader.append_rounds_ticks.saturating_sub(ticks);
                 leader.transfer = leader.transfer.and_then(|transfer| transfer.after(ticks));
             }
@@ -144,7 +144,7 @@ impl Replica {
             self.is_hard_state_durable(),
             "a leader's term is not durable"
         );
-        let is_heartbeat_due = leader.heartbeat_ticks >= self.options.heartbeat_ticks.number();
+        let is_heartbeat_due = leader.ticks_since_round >= self.options.heartbeat_ticks.number();
         if self.quorum_ticks(leader) == 0 {
             return self.become_follower(self.hard_state.term, effects);
         }
@@ -183,7 +183,7 @@ impl Replica {
     /// disk, or the end of a leadership transfer.
     fn leader_due(&self, leader: &Leader) -> u32 {
         let repeat_ticks = self.options.heartbeat_ticks.number();
-        let heartbeat = repeat_ticks.saturating_sub(leader.heartbeat_ticks);
+        let heartbeat = repeat_ticks.saturating_sub(leader.ticks_since_round);
         let disk = if self.durability.is_waiting() {
             let stalled_ticks = self.durability.stalled_ticks();
             self.stall_ticks().saturating_sub(stalled_ticks)

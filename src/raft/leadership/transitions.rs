@@ -128,7 +128,7 @@ impl Replica {
             members: Vec::new(),
             term_start: last_index.next(),
             round: Round(0),
-            heartbeat_ticks: 0,
+            ticks_since_round: 0,
             append_rounds_ticks: 0,
             is_round_of_append: false,
             reads: LeaderReads::default(),

@@ -29,7 +29,7 @@ pub(crate) struct MemoryState {
     /// The recall in progress, if there is one.
     pub(crate) recall: Option<Box<RecallState>>,
     /// Whether rollback detection is enabled, which requires that all members understand its messages.
-    pub(crate) healing_enabled: bool,
+    pub(crate) detects_rollbacks: bool,
     /// Whether this process created the replica, as opposed to reading it from disk.
     pub(crate) is_newly_created: bool,
     /// Ticks since the last periodic save of the memory, saturating.
@@ -105,7 +105,7 @@ impl MemoryState {
     /// Restores the state from the memory that was saved before a restart, if there is one. `floor` is the index of the
     /// log's current floor.
     pub(crate) fn new(memory: Option<Memory>, floor: Index) -> Self {
-        let healing_enabled = memory.is_some();
+        let detects_rollbacks = memory.is_some();
         let memory = memory.unwrap_or_default();
         let lineage_state = memory.lineage.map(|(lineage, losses)| LineageState {
             past_terms: lineage.up_to(floor),
@@ -113,7 +113,7 @@ impl MemoryState {
             ..LineageState::default()
         });
         Self {
-            healing_enabled,
+            detects_rollbacks,
             committed: memory.committed,
             members: memory.members,
             lineage_state: lineage_state.map(Box::new),
@@ -158,7 +158,7 @@ impl MemoryState {
 
     /// Records that `member` has sent a message in the term `answered`.
     pub(crate) fn note_term(&mut self, member: ReplicaNumber, answered: Term) {
-        if self.healing_enabled && self.of(member).answered < answered {
+        if self.detects_rollbacks && self.of(member).answered < answered {
             let seen = MemberPromises {
                 answered,
                 ..MemberPromises::default()
@@ -191,7 +191,7 @@ impl MemoryState {
 
     /// Returns the memory to save, and marks it as saved. The promises of replicas that are no longer members are
     /// dropped.
-    pub(crate) fn take_snapshot(
+    pub(crate) fn take_for_saving(
         &mut self,
         committed: Position,
         lineage: Option<(Lineage, PossibleLosses)>,

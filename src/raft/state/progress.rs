@@ -91,7 +91,7 @@ enum ModeState {
         has_entries: bool,
         /// Whether the member has reported that it has all entries before `next_index`. Its acknowledgement may still
         /// be waiting for its disk.
-        is_held: bool,
+        has_unacknowledged_entries: bool,
     },
     Replicate {
         in_flight: Queue<InFlightAppend>,
@@ -105,7 +105,7 @@ enum ModeState {
 const NEW_PROBE: ModeState = ModeState::Probe {
     waited_ticks: None,
     has_entries: false,
-    is_held: false,
+    has_unacknowledged_entries: false,
 };
 
 /// The leader's view of one member (thesis 3.5).
@@ -273,7 +273,7 @@ impl Progress {
             ModeState::Probe {
                 waited_ticks,
                 has_entries,
-                is_held: _,
+                has_unacknowledged_entries: _,
             } => {
                 assert_eq!(
                     *waited_ticks, None,
@@ -329,7 +329,10 @@ impl Progress {
         match &mut self.state {
             // The member did accept the entries of an earlier request. Its disk was only slower than the leader's
             // timeout.
-            ModeState::Probe { is_held: true, .. } if has_advanced => self.become_replicate(),
+            ModeState::Probe {
+                has_unacknowledged_entries: true,
+                ..
+            } if has_advanced => self.become_replicate(),
             // The probe carried entries, but the member accepted none. Sending more would be wasted.
             ModeState::Probe { has_entries, .. } if *has_entries && !took_entries => {
                 self.send_limit = SendLimit::ONE_ENTRY;
@@ -396,7 +399,7 @@ impl Progress {
                 } else if !in_flight.is_empty() && *quiet_ticks >= timeout_ticks {
                     let agreed = agreed.min(self.next_index.previous()).max(self.match_index);
                     self.become_probe(agreed.next());
-                    self.note_held();
+                    self.note_received();
                 }
             }
             ModeState::Stream if agreed.next() >= self.next_index => {
@@ -406,7 +409,7 @@ impl Progress {
             ModeState::Probe { has_entries, .. } if agreed >= self.next_index => {
                 *has_entries = false;
                 self.next_index = agreed.next();
-                self.note_held();
+                self.note_received();
             }
             ModeState::Probe { .. } | ModeState::Stream => {}
         }
@@ -414,9 +417,13 @@ impl Progress {
     }
 
     /// Records that the member has reported having all entries before `next_index`.
-    fn note_held(&mut self) {
-        if let ModeState::Probe { is_held, .. } = &mut self.state {
-            *is_held = true;
+    fn note_received(&mut self) {
+        if let ModeState::Probe {
+            has_unacknowledged_entries,
+            ..
+        } = &mut self.state
+        {
+            *has_unacknowledged_entries = true;
         }
     }
 
@@ -475,9 +482,15 @@ impl Progress {
     /// in flight, so that the leader probes again if the acknowledgement never arrives.
     fn become_replicate(&mut self) {
         let (matched, last) = (self.match_index, self.next_index.previous());
-        let is_held = matches!(self.state, ModeState::Probe { is_held: true, .. });
+        let has_unacknowledged_entries = matches!(
+            self.state,
+            ModeState::Probe {
+                has_unacknowledged_entries: true,
+                ..
+            }
+        );
         assert!(
-            matched == last || (is_held && matched < last),
+            matched == last || (has_unacknowledged_entries && matched < last),
             "sends ahead behind {last}, and only {matched} is proven"
         );
         let mut in_flight = Queue::new();

@@ -51,7 +51,7 @@ pub(crate) struct Leader {
     /// The latest round that this leader has started.
     pub(crate) round: Round,
     /// Ticks since the latest round started.
-    pub(crate) heartbeat_ticks: u32,
+    pub(crate) ticks_since_round: u32,
     /// Whether the latest round was started by an append instead of heartbeats.
     pub(crate) is_round_of_append: bool,
     /// For how many more ticks appends may replace heartbeats.
@@ -102,7 +102,7 @@ impl Campaign {
         );
     }
 
-    pub(crate) fn forget(&mut self, member: ReplicaNumber) {
+    pub(crate) fn reset_member(&mut self, member: ReplicaNumber) {
         self.votes.retain(|(number, _)| *number != member);
     }
 
@@ -125,7 +125,7 @@ impl Campaign {
 
 impl Leader {
     /// Discards the match index and the pending read requests of a member that has restarted or reconnected.
-    pub(crate) fn forget(&mut self, member: ReplicaNumber) {
+    pub(crate) fn reset_member(&mut self, member: ReplicaNumber) {
         self.reads.forget(member);
         self.append_rounds_ticks = 0;
         if let Some(progress) = self.progress_mut(member) {
@@ -136,7 +136,7 @@ impl Leader {
     /// Starts a new round. All requests from now on carry its number.
     pub(crate) fn start_round(&mut self) {
         self.round = Round(self.round.0 + 1);
-        self.heartbeat_ticks = 0;
+        self.ticks_since_round = 0;
     }
 
     pub(crate) fn progress(&self, number: ReplicaNumber) -> Option<&Progress> {

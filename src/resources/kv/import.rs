@@ -129,7 +129,7 @@ impl Import {
         versions.reclaim(floor, usize::MAX);
         versions.on_floor_moved(floor);
         history.import(revision, floor);
-        for (key, version) in versions.living(Keys::From(&[]), &[]) {
+        for (key, version) in versions.live_in(Keys::From(&[]), &[]) {
             leases.attach(key, 0, version.lease);
         }
         (added.accounts.changes, self.state.id) = (account_changes, id.max(1));

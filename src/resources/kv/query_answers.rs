@@ -134,7 +134,7 @@ impl Kv {
             let found = versions.before(range.keys, range.from, before);
             fill(&mut page, (range, head_bytes), found, count);
         } else {
-            let living = versions.living(range.keys, range.from);
+            let living = versions.live_in(range.keys, range.from);
             let found = living.map(|(key, version)| (key, Some(version)));
             fill(&mut page, (range, head_bytes), found, count);
         }

@@ -144,8 +144,9 @@ impl<'a> AllowedKeys<'a> {
         if self.rights.is_root || (self.spans.get().is_none() && self.is_in_nearest(keys)) {
             return Ok(());
         }
-        let reach = self.reach(keys.start())?;
-        let has_all = reach.is_none_or(|reach| keys.end().is_some_and(|end| *end <= *reach));
+        let span_end = self.span_end(keys.start())?;
+        let has_all =
+            span_end.is_none_or(|span_end| keys.end().is_some_and(|end| *end <= *span_end));
         has_all.then_some(()).ok_or(Denial::Forbidden)
     }
 
@@ -154,7 +155,7 @@ impl<'a> AllowedKeys<'a> {
     fn require_lease(&self, leases: &LeaseTable, id: i64) -> Result<(), Denial> {
         let mut from = (!self.rights.is_root).then_some(&[][..]);
         while let Some(key) = from.and_then(|from| leases.keys(id, from).next()) {
-            from = self.reach(key.borrow())?;
+            from = self.span_end(key.borrow())?;
         }
         Ok(())
     }
@@ -178,7 +179,7 @@ impl<'a> AllowedKeys<'a> {
 
     /// Returns the exclusive end of the span that contains `key`, or `None` if that span is unbounded. Fails if no span
     /// contains the key.
-    fn reach(&self, key: &[u8]) -> Result<Option<&[u8]>, Denial> {
+    fn span_end(&self, key: &[u8]) -> Result<Option<&[u8]>, Denial> {
         let spans = self.spans.get_or_init(|| self.merge());
         let before = spans[..spans.partition_point(|it| it.0 <= key)].last();
         let end = before.map(|it| it.1.as_deref());

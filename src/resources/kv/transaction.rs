@@ -130,7 +130,7 @@ impl TransactionRun {
                 Step::Delete(_) if self.bounds.keys == usize::MAX => {}
                 Step::Delete(keys) => state
                     .versions
-                    .living(*keys, &[])
+                    .live_in(*keys, &[])
                     .try_for_each(|_| self.count_key())?,
                 Step::Read(0) => {}
                 Step::Read(revision) => state.history.check_revision(*revision)?,
@@ -223,7 +223,7 @@ impl TransactionRun {
             let from = self.compared.1.take();
             let mut living = state
                 .versions
-                .living(compare.keys, from.as_ref().map_or(&[], Borrow::borrow))
+                .live_in(compare.keys, from.as_ref().map_or(&[], Borrow::borrow))
                 .peekable();
             if living.peek().is_none() {
                 self.count_key()?;

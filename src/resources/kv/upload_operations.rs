@@ -55,10 +55,11 @@ impl Apply<As<'_, Uploaded>> for Kv {
             if kv.paused.has_work() {
                 kv.paused.upload_bytes = Some(bytes);
             } else if let Ok(Committed { steps, .. }) = &mut committed {
-                kv.state
-                    .added
-                    .uploads
-                    .cut(session, (ticket, commit.time.number()), steps);
+                kv.state.added.uploads.store_later_steps(
+                    session,
+                    (ticket, commit.time.number()),
+                    steps,
+                );
             }
             committed
         })

@@ -158,7 +158,7 @@ impl Uploads {
 
     /// Truncates `steps` to the length that fits into an output, and stores the whole list for `LaterSteps`. Does
     /// nothing if the list is shorter than that length.
-    pub(super) fn cut(
+    pub(super) fn store_later_steps(
         &mut self,
         session: u64,
         (ticket, changed_ns): (u64, u64),

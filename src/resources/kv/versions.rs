@@ -153,7 +153,7 @@ impl Versions {
     }
 
     /// Returns the live keys in `keys` from `from` on, with their versions.
-    pub(super) fn living<'a: 'k, 'k>(
+    pub(super) fn live_in<'a: 'k, 'k>(
         &'a self,
         keys: Keys<'k>,
         from: &'k [u8],
@@ -225,9 +225,9 @@ impl Versions {
         let mut deleted = deleted
             .take_while(move |(key, _)| keys.contains((*key).borrow()))
             .peekable();
-        let mut living = self.living(keys, from).peekable();
+        let mut live_in = self.live_in(keys, from).peekable();
         iter::from_fn(move || {
-            match living.next_if(|(key, _)| deleted.peek().is_none_or(|other| *key < other.0)) {
+            match live_in.next_if(|(key, _)| deleted.peek().is_none_or(|other| *key < other.0)) {
                 Some((key, version)) => Some((key, Some(version), self.before_living(version))),
                 None => deleted.next().map(|(key, newest)| (key, None, *newest)),
             }

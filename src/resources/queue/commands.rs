@@ -209,9 +209,9 @@ impl Queues {
             uncounted += u64::from(key > queue.last_due);
         }
         queue.last_due = queue.last_due.max(queue.cursor);
-        self.store.spend_delayed(&lane.name, uncounted);
+        self.store.subtract_delayed(&lane.name, uncounted);
         let fresh = batch.items.len() - piled;
-        self.store.spend_fresh(&lane.name, fresh as u64);
+        self.store.subtract_fresh(&lane.name, fresh as u64);
         queue.leased += batch.items.len() as u64;
         self.state.queues.insert(lane.name.clone(), queue);
         batch
@@ -237,9 +237,9 @@ impl Queues {
         );
         state.old_runs.insert((name.clone(), old), ());
         state.tasks.insert((now_ns, task), ());
-        self.store.spend_delayed(&name, u64::MAX);
+        self.store.subtract_delayed(&name, u64::MAX);
         self.count_due(&name, now_ns);
-        Some(pile.count + self.store.spend_fresh(&name, u64::MAX))
+        Some(pile.count + self.store.subtract_fresh(&name, u64::MAX))
     }
 }
 

@@ -161,7 +161,7 @@ impl Queues {
             }
             (queue.last_due, count) = (key, count + 1);
         }
-        self.store.spend_delayed(name, count as u64);
+        self.store.subtract_delayed(name, count as u64);
         let task = |at_ns| (at_ns, DeferredTask::CountDue(name.clone()));
         if let Some(before_ns) = core::mem::replace(&mut queue.next_due_ns, next_due_ns) {
             self.state.tasks.remove(&task(before_ns));

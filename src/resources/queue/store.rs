@@ -98,7 +98,7 @@ impl Store {
 
     /// Lowers the count of fresh items by up to `count`, because they were taken or purged. Returns the amount
     /// subtracted.
-    pub(super) fn spend_fresh(&mut self, name: &Name, count: u64) -> u64 {
+    pub(super) fn subtract_fresh(&mut self, name: &Name, count: u64) -> u64 {
         self.usage.get_mut(name).map_or(0, |usage| {
             let count = count.min(usage.fresh);
             usage.fresh -= count;
@@ -107,7 +107,7 @@ impl Store {
     }
 
     /// Lowers the count of delayed items by up to `count`, because they have become due or were purged.
-    pub(super) fn spend_delayed(&mut self, name: &Name, count: u64) {
+    pub(super) fn subtract_delayed(&mut self, name: &Name, count: u64) {
         if let Some(usage) = self.usage.get_mut(name) {
             usage.delayed = usage.delayed.saturating_sub(count);
         }

@@ -215,7 +215,7 @@ impl AgreementChecker {
     /// Returns whether a deliberate bug may stop a machine in this run. The entries that a stopped machine has not
     /// applied stay in the log.
     #[must_use]
-    pub fn may_keep_entries(&self) -> bool {
+    pub fn may_machine_stop(&self) -> bool {
         self.mistake_plans
             .values()
             .any(MistakePlan::stops_somewhere)
@@ -226,7 +226,7 @@ impl AgreementChecker {
     #[must_use]
     pub fn may_stay_full(&self) -> bool {
         let mut mistake_plans = self.mistake_plans.values();
-        self.may_keep_entries() || mistake_plans.any(|mistake_plan| mistake_plan.ballast_kib > 0)
+        self.may_machine_stop() || mistake_plans.any(|mistake_plan| mistake_plan.ballast_kib > 0)
     }
 
     /// Checks all replicas of one shard of the node at `slot`.

@@ -2,8 +2,8 @@
 //! planned faults.
 //!
 //! The disk outlives the simulated processes that use it. `process_epoch` counts those processes, and operations with
-//! the epoch of an earlier process fail. A planned power failure sets `is_dead`, which makes all operations fail until
-//! the next process starts.
+//! the epoch of an earlier process fail. A planned power failure sets `is_power_off`, which makes all operations fail
+//! until the next process starts.
 //!
 //! An ordinary write reaches only the cache, and needs a sync. A *durable* write is on the medium when it completes.
 
@@ -31,7 +31,7 @@ use std::time::Duration;
 pub(crate) struct DiskState {
     pub(crate) options: DiskOptions,
     pub(crate) process_epoch: u64,
-    pub(crate) is_dead: bool,
+    pub(crate) is_power_off: bool,
     pub(crate) plan: FaultPlan,
     pub(crate) operation_count: u64,
     pub(crate) now: Duration,
@@ -59,7 +59,7 @@ impl DiskState {
         Self {
             options,
             process_epoch: 1,
-            is_dead: false,
+            is_power_off: false,
             plan: FaultPlan::none(),
             operation_count: 0,
             now: Duration::ZERO,
@@ -95,7 +95,7 @@ impl DiskState {
     /// ended, or if the power is off or fails during this operation.
     pub(crate) fn begin(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
         let fault = self.count(process_epoch)?;
-        if self.is_dead {
+        if self.is_power_off {
             Err(power_is_off())
         } else {
             Ok(fault)
@@ -109,13 +109,13 @@ impl DiskState {
     }
 
     fn count(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
-        if self.is_dead || self.process_epoch != process_epoch {
+        if self.is_power_off || self.process_epoch != process_epoch {
             return Err(power_is_off());
         }
         let fault = self.plan.fault(self.operation_count);
         self.operation_count += 1;
         if fault == Some(Fault::Crash) {
-            self.is_dead = true;
+            self.is_power_off = true;
             let waiting = std::mem::take(&mut self.waiting);
             waiting.into_iter().for_each(|(_, waker)| waker.wake());
         }
@@ -202,7 +202,7 @@ impl DiskState {
     }
 
     pub(crate) fn take_completions(&mut self) -> Vec<Completion> {
-        if self.is_dead {
+        if self.is_power_off {
             return Vec::new();
         }
         let (mut ended, rest): (Vec<_>, Vec<_>) = std::mem::take(&mut self.in_flight)
@@ -320,7 +320,7 @@ impl DiskState {
 
     fn end_process(&mut self) {
         self.process_epoch += 1;
-        self.is_dead = false;
+        self.is_power_off = false;
         self.plan = FaultPlan::none();
         self.operation_count = 0;
         self.in_flight.clear();
@@ -340,7 +340,7 @@ impl Future for DiskTimer {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.state.borrow_mut();
-        if state.is_dead || state.now >= self.due {
+        if state.is_power_off || state.now >= self.due {
             return Poll::Ready(());
         }
         state.waiting.push((self.due, context.waker().clone()));

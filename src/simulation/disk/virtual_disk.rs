@@ -119,7 +119,7 @@ impl VirtualDisk {
     #[must_use]
     pub fn is_crashed(&self) -> bool {
         let state = self.state.borrow();
-        state.is_dead || state.process_epoch != self.process_epoch
+        state.is_power_off || state.process_epoch != self.process_epoch
     }
 
     /// Returns the number of sectors and file lengths whose outcome a power cut would have to decide now. File names
@@ -328,7 +328,7 @@ impl VirtualDisk {
         }
         .await;
         let state = self.state.borrow();
-        if state.is_dead || state.process_epoch != self.process_epoch {
+        if state.is_power_off || state.process_epoch != self.process_epoch {
             Err(power_is_off())
         } else {
             Ok(())
@@ -357,7 +357,7 @@ impl Disk for VirtualDisk {
         };
         let outcome = state.start_write(file.0, offset_bytes, &bytes, fault);
         let due = state.due(fault);
-        if !state.is_dead {
+        if !state.is_power_off {
             state.in_flight.push(InFlightWrite {
                 shard: self.shard,
                 token,
@@ -434,7 +434,7 @@ impl Disk for VirtualDisk {
     async fn sync(&self, file: &VirtualFile) -> io::Result<()> {
         let outcome = self.run_operation().await;
         let mut state = self.state.borrow_mut();
-        let is_over = state.is_dead || state.process_epoch != self.process_epoch;
+        let is_over = state.is_power_off || state.process_epoch != self.process_epoch;
         let contents = &mut state.files[file.0.0];
         match outcome {
             Ok(Some(Fault::Lost)) => Ok(()),
@@ -492,7 +492,7 @@ impl Disk for VirtualDisk {
         self.state.borrow().budget.clone()
     }
 
-    fn book(&self, _: BackgroundIo, pause: Duration) -> Duration {
+    fn book_pause(&self, _: BackgroundIo, pause: Duration) -> Duration {
         pause * self.state.borrow().busy_shards
     }
 

@@ -40,13 +40,13 @@ pub(crate) enum SuccessionStage {
     /// The first leader is cut off from all other nodes.
     Alone(Participants),
     /// A second leader was elected on the given node, and is connected only to the follower.
-    Between(Participants, NetworkSlot),
+    SecondLeaderElected(Participants, NetworkSlot),
     /// The follower has an entry of the second leader, with the given index and term. The second leader is cut off, and
     /// the first is connected again.
-    Back(Participants, Index, Term),
+    FirstLeaderReconnected(Participants, Index, Term),
     /// The follower has replaced its entry at the given index with one of an earlier term. The adversary waits until
     /// that entry is durable.
-    Fallen(Participants, Index),
+    EntryReplaced(Participants, Index),
 }
 
 /// The state of the adversary that forces a follower to replace an entry with one of an earlier term.

@@ -21,7 +21,7 @@ impl Node {
     /// entry.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
-        let votes = |view: ReplicaView<'_>| {
+        let is_settled = |view: ReplicaView<'_>| {
             let (replica, configuration) = (view.replica, view.replica.configuration());
             replica.standing().is_intact()
                 && configuration.is_member(replica.number())
@@ -35,6 +35,6 @@ impl Node {
         self.is_listening()
             && self.damaged_groups().is_empty()
             && self.shards().all(Shard::can_repair)
-            && self.replicas().all(votes)
+            && self.replicas().all(is_settled)
     }
 }

@@ -123,7 +123,7 @@ pub fn measure(
     let workload = WorkloadOptions {
         in_flight_max: ROUNDS,
         filler_bytes_max: 0,
-        connections_per_node: 1,
+        connections_per_shard: 1,
         session_timeout_ms: 3_000,
         ..draw_workload(&mut random, false)
     };

@@ -148,7 +148,7 @@ impl<'a> Disaster<'a> {
             self.stop(&self.lost);
         }
         for (operator, had_log) in [&mut one, &mut other].into_iter().zip(had_system_log) {
-            (operator.keep, operator.is_unlucky) = (None, false);
+            (operator.keep, operator.suffers_faults) = (None, false);
             let outcome = finish(operator).await;
             // A survivor's replica of group 0 may have been in the middle of a replacement when the nodes were lost.
             // There is then no log to recover from, and the refusal is correct.
@@ -208,7 +208,7 @@ impl<'a> Disaster<'a> {
             .note(&format!("nodes {lost:?} are lost; {links:?}"));
         self.stop(lost);
         let world = &mut *self.terminal.world.borrow_mut();
-        (world.has_gone_back, world.history.is_void) = (true, true);
+        (world.has_gone_back, world.history.may_be_undone) = (true, true);
         world.operator = Operator::new(world.operator.slot(), 0, Vec::new());
         if let Some(histories) = &mut world.histories {
             histories.on_lost(lost.iter().copied().collect());
@@ -247,7 +247,7 @@ impl<'a> Disaster<'a> {
         replicas.any(|it| it.group == GroupId::SYSTEM && it.replica.last_index().number() > 0)
     }
 
-    fn make_operator(&mut self, number: usize, is_unlucky: bool) -> RecoveryOperator<'a> {
+    fn make_operator(&mut self, number: usize, suffers_faults: bool) -> RecoveryOperator<'a> {
         let reached = self.side(number).to_vec();
         let keep = *self.random.pick(&reached);
         RecoveryOperator {
@@ -256,7 +256,7 @@ impl<'a> Disaster<'a> {
             reached,
             takes_all: self.links != SurvivorLinks::ApartButSystem,
             keep: self.random.chance(1, 2).then_some(keep),
-            is_unlucky,
+            suffers_faults,
         }
     }
 
@@ -313,7 +313,7 @@ impl<'a> Disaster<'a> {
             groups: 1,
             replicas: 1,
         };
-        self.change(|world| {
+        self.run_work(|world| {
             let mut offered = std::mem::take(&mut world.offered);
             offered.append(&mut world.idle);
             // The event checker needs the complete past of a group, which a recovery may have lost.
@@ -324,12 +324,12 @@ impl<'a> Disaster<'a> {
             world.operator.add(0, Job::Keyspace(create));
         })
         .await?;
-        self.change(|world| {
+        self.run_work(|world| {
             let offered = world.offered.iter();
             offered.for_each(|it| world.clients[0].open_one(*it));
         })
         .await?;
-        self.change(|world| {
+        self.run_work(|world| {
             world.clients[0].submit_last(world.now_ns, world.offered.len(), &world.history);
         })
         .await?;
@@ -342,7 +342,7 @@ impl<'a> Disaster<'a> {
     }
 
     /// Calls `begin`, which gives work to the operator or the client, and waits until that work is done.
-    async fn change(&self, begin: impl FnOnce(&mut World)) -> Result<(), String> {
+    async fn run_work(&self, begin: impl FnOnce(&mut World)) -> Result<(), String> {
         begin(&mut self.terminal.world.borrow_mut());
         let left = |world: &World| {
             let job = world

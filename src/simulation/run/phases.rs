@@ -122,7 +122,7 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
         queries: world.history.answered_count,
         events: world.history.event_count,
         lost_sessions: world.history.lost_count,
-        readings: world.history.readings,
+        readings: world.history.read_counters,
         entries: world
             .agreement
             .groups

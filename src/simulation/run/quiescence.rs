@@ -94,7 +94,7 @@ impl World {
                 + reserved_bytes
                 + STATES_KEPT * self.state_bytes()
                 + after.keeping_bytes;
-            if after.used_bytes > kept_bytes && !self.agreement.may_keep_entries() {
+            if after.used_bytes > kept_bytes && !self.agreement.may_machine_stop() {
                 // Allow one more segment: a segment that was just freed may exist beside the spare that replaces it.
                 let under_way_bytes = segments_bytes + STATES_UNDER_WAY * self.state_bytes();
                 self.check_used_bytes(slot, kept_bytes + under_way_bytes)?;

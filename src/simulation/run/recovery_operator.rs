@@ -36,7 +36,7 @@ pub(crate) struct RecoveryOperator<'a> {
     /// The node whose logs the operator keeps, even if that loses committed entries (`--keep`).
     pub(crate) keep: Option<NetworkSlot>,
     /// Whether the command may be killed, or a node may lose power, at any request that changes something.
-    pub(crate) is_unlucky: bool,
+    pub(crate) suffers_faults: bool,
 }
 
 /// Returns the id of the node in this network slot. In a run with a recovery, the founding nodes are numbered from 1 in
@@ -269,7 +269,7 @@ impl RecoveryOperator<'_> {
             .await
     }
 
-    /// Sends a request that changes the cluster. With `is_unlucky`, it sometimes fails without sending, as if the
+    /// Sends a request that changes the cluster. With `suffers_faults`, it sometimes fails without sending, as if the
     /// command were killed, and sometimes schedules a power cut on one of the `nodes`.
     async fn send_change<R: Request>(
         &mut self,
@@ -277,8 +277,8 @@ impl RecoveryOperator<'_> {
         request: &R,
     ) -> Result<R::Answer, String> {
         match self.random.below(24) {
-            0 if self.is_unlucky => return Err("the command is killed".to_owned()),
-            1 | 2 if self.is_unlucky => {
+            0 if self.suffers_faults => return Err("the command is killed".to_owned()),
+            1 | 2 if self.suffers_faults => {
                 let cut = ScheduledAction::PowerCut(*self.random.pick(nodes));
                 let pause_ns = self.random.below(POWER_CUT_NS);
                 self.terminal

@@ -316,7 +316,7 @@ impl World {
                 && !self.is_full_for_good(**slot)
                 && !stays_fenced
         };
-        let is_short = self.agreement.may_keep_entries()
+        let is_short = self.agreement.may_machine_stop()
             && members.iter().filter(may_serve).count() <= members.len() / 2;
         // Under the first rules, a leader with a full log does not hand over to a member that has free space.
         let is_led_by_full = self.rules_plan.eventual() == Rules::FIRST && has_full;
@@ -335,7 +335,7 @@ impl World {
     /// Returns whether a log of this node may stay full forever, because it holds entries that a stopped machine has
     /// not applied.
     fn is_full_for_good(&self, slot: NetworkSlot) -> bool {
-        self.agreement.may_keep_entries() && self.nodes[slot].is_short_of_space()
+        self.agreement.may_machine_stop() && self.nodes[slot].is_short_of_space()
     }
 
     /// Returns the node on which this group's machine is planned to compute different results, if there is one.

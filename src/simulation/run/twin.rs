@@ -105,7 +105,7 @@ impl World {
     /// These bytes could contain the entries that the twin has acknowledged. The node would then lack nothing, and
     /// would correctly not be fenced.
     fn drop_unread_bytes(&mut self, slot: NetworkSlot) {
-        let held = &mut self.held[slot];
+        let held = &mut self.unread_packets[slot];
         let ends = held
             .iter()
             .filter(|(_, parcel)| matches!(parcel, Packet::End));

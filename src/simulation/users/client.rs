@@ -83,7 +83,7 @@ impl Client {
         let settings = Options {
             read_from,
             session_timeout_ms: options.session_timeout_ms,
-            connections_per_shard: options.connections_per_node,
+            connections_per_shard: options.connections_per_shard,
             ..Options::default()
         };
         let node_count = endpoints.len();
@@ -408,7 +408,7 @@ impl Client {
             ClientEvent::Event(key, event) => {
                 history.event_count += 1;
                 let session = self.session_mut(key).ok_or("an event of no session")?;
-                history.readings.follower_events += u64::from(session.reads_at.is_some());
+                history.read_counters.follower_events += u64::from(session.reads_at.is_some());
                 if let Delivery::Event(_, index, _) = event {
                     session.seen = session.seen.max(index);
                 }

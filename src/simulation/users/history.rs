@@ -103,11 +103,11 @@ pub struct History {
     /// state.
     pub(crate) tokens: BTreeMap<GroupId, (u32, Index)>,
     /// Counters for the report of the run.
-    pub readings: ReadCounters,
+    pub read_counters: ReadCounters,
     /// The answers of each group.
     pub groups: BTreeMap<GroupId, GroupHistory>,
     /// Whether a forced recovery may have undone answered commands. Contradictory answers are then not a bug.
-    pub is_void: bool,
+    pub may_be_undone: bool,
     /// How many commands were applied and answered.
     pub done_count: u64,
     /// How many queries were answered.

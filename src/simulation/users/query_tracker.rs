@@ -71,7 +71,7 @@ impl QueryTracker {
         let Some((recovery, index)) = history.tokens.get(&group).copied() else {
             return;
         };
-        history.readings.tokens += 1;
+        history.read_counters.tokens += 1;
         protocol.at_least(group, recovery, index);
         let given = self.given.entry(group).or_default();
         *given = index.max(*given);
@@ -181,8 +181,8 @@ impl QueryTracker {
                 history.require_seen(query.group, id, query.issued, index)?;
             }
             if query.is_at_follower && session.reads_at.is_some() {
-                history.readings.follower_reads += 1;
-                history.readings.linearizable_follower_reads +=
+                history.read_counters.follower_reads += 1;
+                history.read_counters.linearizable_follower_reads +=
                     u64::from(query.level == QueryLevel::Linearizable);
             }
         }

@@ -27,7 +27,7 @@ pub(crate) fn sync_session_status(
         let session = sessions.iter_mut().find(|it| it.key == key);
         if let (Some(session), Some(due_ns)) = (session, protocol.suspension_ns(key)) {
             let is_suspended = due_ns <= shown_ns;
-            history.readings.suspensions += u64::from(is_suspended && !session.is_suspended);
+            history.read_counters.suspensions += u64::from(is_suspended && !session.is_suspended);
             session.is_suspended = is_suspended;
         }
     }
@@ -51,7 +51,7 @@ pub(crate) fn sync_session_status(
             history.on_confirmed(session.group, id, open);
         }
         let reads_at = protocol.reads_at(key);
-        history.readings.moves +=
+        history.read_counters.moves +=
             u64::from(session.reads_at.is_some_and(|it| Some(it) != reads_at));
         session.reads_at = reads_at;
     }

@@ -65,7 +65,7 @@ pub struct WorkloadOptions {
     /// The maximum number of padding bytes in a command.
     pub filler_bytes_max: u64,
     /// How many connections a client has to each shard of a node.
-    pub connections_per_node: u16,
+    pub connections_per_shard: u16,
     /// The timeout of all sessions, in milliseconds.
     pub session_timeout_ms: u32,
 }

@@ -48,10 +48,10 @@ impl World {
             SuccessionStage::Alone(participants) => self
                 .leader_after(participants.group, participants.term)
                 .map(|second| self.cut_to_follower(participants, second)),
-            SuccessionStage::Between(participants, second) => {
+            SuccessionStage::SecondLeaderElected(participants, second) => {
                 self.bring_back_first(participants, second)
             }
-            SuccessionStage::Back(participants, index, term) => {
+            SuccessionStage::FirstLeaderReconnected(participants, index, term) => {
                 let replica = self.replica(participants.follower, participants.group);
                 let now = replica.and_then(|view| view.replica.term_at(index));
                 let has_fallen = now.is_some_and(|now| now < term);
@@ -60,7 +60,7 @@ impl World {
                     false => None,
                 }
             }
-            SuccessionStage::Fallen(participants, index) => {
+            SuccessionStage::EntryReplaced(participants, index) => {
                 let replica = self.replica(participants.follower, participants.group);
                 let is_durable = replica.is_some_and(|it| it.replica.durable_index() >= index);
                 match is_durable {
@@ -142,7 +142,7 @@ impl World {
             participants.follower = others.next().expect("there are five");
         }
         self.cut_between(second, |other| other != participants.follower);
-        SuccessionStage::Between(participants, second)
+        SuccessionStage::SecondLeaderElected(participants, second)
     }
 
     /// When the follower has the second leader's entry, cuts that leader off and connects the first one again.
@@ -160,7 +160,11 @@ impl World {
         }
         self.heal_succession_cuts();
         self.cut_between(second, |_| true);
-        Some(SuccessionStage::Back(participants, last.index, last.term))
+        Some(SuccessionStage::FirstLeaderReconnected(
+            participants,
+            last.index,
+            last.term,
+        ))
     }
 
     fn note_fall(&mut self, participants: Participants, index: Index) -> Option<SuccessionStage> {
@@ -170,7 +174,7 @@ impl World {
         self.trace.note(self.now_ns, &text);
         if self.random.chance(1, 2) {
             self.heal_succession_cuts();
-            return Some(SuccessionStage::Fallen(participants, index));
+            return Some(SuccessionStage::EntryReplaced(participants, index));
         }
         let loss = CrashLoss::Drawn(self.random.next_number());
         self.kill_follower(participants, &loss)

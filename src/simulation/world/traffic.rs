@@ -31,7 +31,7 @@ impl World {
                 packet,
             } = arrival;
             if at < self.nodes.len() {
-                self.held[at].push((connection, packet));
+                self.unread_packets[at].push((connection, packet));
             } else if at > self.operator.slot() {
                 self.at_terminals.push((connection, packet));
             } else if let Some(client) = self.clients.get_mut(at - self.nodes.len()) {
@@ -63,11 +63,11 @@ impl World {
     /// Passes the packets that `deliver` has queued for a node to that node's sockets. They accumulate while the node's
     /// process is stopped.
     pub(crate) fn take_held(&mut self, slot: NetworkSlot) {
-        if self.held[slot].is_empty() {
+        if self.unread_packets[slot].is_empty() {
             return;
         }
         let identity = self.nodes[slot].identity();
-        for (connection, packet) in std::mem::take(&mut self.held[slot]) {
+        for (connection, packet) in std::mem::take(&mut self.unread_packets[slot]) {
             let node = &mut self.nodes[slot];
             match packet {
                 Packet::Connected => {}

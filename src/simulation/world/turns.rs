@@ -31,7 +31,7 @@ impl World {
         let node = &mut self.nodes[slot];
         match node.phase {
             Phase::Down => {
-                self.held[slot].clear();
+                self.unread_packets[slot].clear();
                 return Ok(());
             }
             Phase::Booting(_) | Phase::Running(_) if now_ns < node.paused_until_ns => return Ok(()),

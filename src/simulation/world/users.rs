@@ -84,7 +84,7 @@ impl World {
                 &mut self.history,
                 &self.offered,
             );
-            if more.is_ok() || !self.history.is_void {
+            if more.is_ok() || !self.history.may_be_undone {
                 dialed.extend(more?);
             }
         }

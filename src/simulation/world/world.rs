@@ -87,7 +87,7 @@ pub struct World {
     pub(crate) peer_bytes: u64,
     /// The unread packets for the slots after the operator's, which belong to scripted operators and cloned nodes.
     pub(crate) at_terminals: Vec<(ConnectionNumber, Packet)>,
-    pub(crate) held: Vec<Vec<(ConnectionNumber, Packet)>>,
+    pub(crate) unread_packets: Vec<Vec<(ConnectionNumber, Packet)>>,
     pub(crate) dials: BTreeMap<(NetworkSlot, ShardId, PeerId), (u64, ConnectionNumber)>,
     pub(crate) roles: BTreeMap<(NetworkSlot, u32), (Role, Term, Index)>,
 }
@@ -129,7 +129,7 @@ impl World {
     ) -> Self {
         Self {
             now_ns: 0,
-            held: nodes.iter().map(|_| Vec::new()).collect(),
+            unread_packets: nodes.iter().map(|_| Vec::new()).collect(),
             network,
             nodes,
             clients: Vec::new(),
@@ -177,7 +177,7 @@ impl World {
         self.durability
             .on_process_end(slot, node.replicas(), &node.damaged_groups());
         self.nodes[slot].crash(now_ns, loss, &mut self.network);
-        self.held[slot].clear();
+        self.unread_packets[slot].clear();
         self.agreement.on_crash(slot);
         self.histories.iter_mut().for_each(|it| it.on_crash(slot));
         self.dials.retain(|(node, _, _), _| *node != slot);

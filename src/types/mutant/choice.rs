@@ -11,11 +11,11 @@ use std::io::Write;
 use std::process::Command;
 
 /// The value of `CHOSEN` before a mutant has been chosen, or `MARGAY_MUTANT` has been read.
-const UNASKED: u8 = u8::MAX;
+const UNINITIALIZED: u8 = u8::MAX;
 /// The value of `CHOSEN` when no mutant is active.
 const NONE: u8 = u8::MAX - 1;
 
-static CHOSEN: AtomicU8 = AtomicU8::new(UNASKED);
+static CHOSEN: AtomicU8 = AtomicU8::new(UNINITIALIZED);
 
 /// Activates `mutant` for the whole process, replacing any earlier choice. `None` deactivates all mutants.
 pub fn choose(mutant: Option<Mutant>) {
@@ -32,7 +32,7 @@ pub fn choose(mutant: Option<Mutant>) {
 #[inline]
 pub fn is(mutant: Mutant) -> bool {
     match CHOSEN.load(Ordering::Relaxed) {
-        UNASKED => choose_from_environment() == Some(mutant),
+        UNINITIALIZED => choose_from_environment() == Some(mutant),
         chosen => chosen == mutant as u8,
     }
 }

@@ -125,7 +125,7 @@ pub fn write_request<R: Request>(
     request: &R,
 ) -> Result<(), WireError> {
     let mut frame = FrameWriter::begin(out, R::ANY_KIND, number);
-    match encode(frame.body(), request).and_then(|()| bounded(frame.body_bytes())) {
+    match encode(frame.body(), request).and_then(|()| check_fits_in_frame(frame.body_bytes())) {
         Ok(()) => frame.finish(),
         Err(error) => {
             frame.abandon();
@@ -154,7 +154,9 @@ pub fn write_answer<R: Request>(
     answer: &R::Answer,
 ) -> Result<(), WireError> {
     let mut response = ResponseWriter::begin(out, number, head);
-    match encode(response.output(), answer).and_then(|()| bounded(response.output_bytes())) {
+    match encode(response.output(), answer)
+        .and_then(|()| check_fits_in_frame(response.output_bytes()))
+    {
         Ok(()) => response.finish(),
         Err(error) => {
             response.abandon();
@@ -174,7 +176,7 @@ pub fn read_answer<R: Request>(output: &[u8]) -> Result<R::Answer, WireError> {
 
 /// Checks that an encoded request or answer of `have` bytes fits in a frame. The limit leaves space for the head of a
 /// response.
-fn bounded(have: usize) -> Result<(), WireError> {
+fn check_fits_in_frame(have: usize) -> Result<(), WireError> {
     let max = FRAME_BYTES_MAX - 2 * HEADER_BYTES;
     if have <= max {
         Ok(())

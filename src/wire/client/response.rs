@@ -294,7 +294,7 @@ pub fn response(body: &[u8]) -> Result<Response<'_>, WireError> {
     let number = layout.code.get();
     let refusal = match Code::from_number(number) {
         Ok(code) => Refusal::read(code, head.term, output)?,
-        Err(error) => Some(Refusal::of_later_version(number, head.term).ok_or(error)?),
+        Err(error) => Some(Refusal::fallback_for(number, head.term).ok_or(error)?),
     };
     let answer = refusal.map_or(Answer::Done(output), Answer::Refused);
     Ok(Response { head, answer })

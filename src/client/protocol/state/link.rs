@@ -45,7 +45,7 @@ pub(crate) enum Target {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AddressKind {
     /// The node's own address, as listed in the map.
-    OwnSessionGuard,
+    NodeAddress,
     /// An address that the user gave.
     Endpoint,
 }
@@ -149,7 +149,7 @@ impl Link {
             state: LinkState::Idle,
             generation: 0,
             address: String::new(),
-            address_kind: AddressKind::OwnSessionGuard,
+            address_kind: AddressKind::NodeAddress,
             answerer: None,
             has_node_left: false,
             failure: None,
@@ -199,7 +199,7 @@ impl Link {
     pub(crate) fn forget_failures(&mut self) {
         self.backoff.reset();
         self.retry_at_ns = 0;
-        self.address_kind = AddressKind::OwnSessionGuard;
+        self.address_kind = AddressKind::NodeAddress;
         self.failure = None;
         self.refused = None;
     }

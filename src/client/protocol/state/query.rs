@@ -74,7 +74,7 @@ pub(crate) struct PendingQuery {
     pub(crate) sent_on: Option<ConnectionId>,
     /// The last command of the session that must complete before this query, or 0. It is fixed when the query is
     /// submitted.
-    pub(crate) behind: SequenceNumber,
+    pub(crate) after_command: SequenceNumber,
     /// The last node that could not answer. Other nodes are asked first.
     pub(crate) passed_over: Option<NodeId>,
     pub(crate) backoff: Backoff,
@@ -140,8 +140,8 @@ impl Queries {
             slot: 0,
             generation: 0,
         };
-        let behind = self.of_sessions.range((session, first)..);
-        let own = behind.take_while(|(owner, _)| *owner == session);
+        let after_command = self.of_sessions.range((session, first)..);
+        let own = after_command.take_while(|(owner, _)| *owner == session);
         own.map(|(_, key)| *key).collect()
     }
 

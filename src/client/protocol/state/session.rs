@@ -103,7 +103,7 @@ pub(crate) struct Session {
     /// The last event whose acknowledgement was put into a command, which carries it into the log.
     pub(crate) events_logged: u64,
     /// How often the session has subscribed to its events. Events are sent through the newest subscription.
-    pub(crate) bindings: u32,
+    pub(crate) listen_count: u32,
     pub(crate) overflow: Overflow,
     pub(crate) inbox: Inbox,
     /// The index of the last log entry whose events may have been lost before they reached the client.
@@ -142,7 +142,7 @@ impl Session {
             answered: Index::ZERO,
             events_received: 0,
             events_logged: 0,
-            bindings: 0,
+            listen_count: 0,
             overflow: Overflow::default(),
             inbox: Inbox::default(),
             lost: Index::ZERO,

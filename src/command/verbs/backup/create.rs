@@ -90,7 +90,7 @@ impl Create {
             None => {
                 let consistency = match self.one_moment {
                     true => Consistency::OneMoment,
-                    false => Consistency::AnyMoments,
+                    false => Consistency::AllowOneByOne,
                 };
                 running::save(globals, &self.keyspace, consistency, &target, &mut pacer)
             }

@@ -30,7 +30,7 @@ pub(super) struct RestoreJob {
     pub(super) replicas: Option<u16>,
     /// The lowest era that an earlier run of the same command must have requested for this run to continue with its
     /// keyspace. The era is the high part of the keyspace's versions and fencing tokens.
-    pub(super) era_of_repeat: u32,
+    pub(super) min_era_of_earlier_run: u32,
 }
 
 /// The report about a keyspace that is restored and serves clients.
@@ -99,7 +99,7 @@ impl RestoreJob {
         if intent == Intent::Plan {
             // A repeated command without `--replicas` accepts whatever number of replicas the existing keyspace has.
             request.asked.replicas = self.replicas.unwrap_or(0);
-            request.era = self.era_of_repeat;
+            request.era = self.min_era_of_earlier_run;
         }
         match Cluster::of(globals).try_ask(&request) {
             Ok(KeyspaceRestored::Answered(

@@ -5,7 +5,7 @@ use std::io::{self, Cursor, Read};
 
 /// The format that the first bytes of an input indicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Packing {
+pub(super) enum InputFormat {
     Tar,
     /// A database file of etcd, in the bbolt format.
     Bolt,
@@ -19,37 +19,37 @@ pub(super) enum Packing {
 const HEAD_BYTES: u64 = 512;
 
 /// The magic bytes of each format, with their offset in the input.
-const MAGIC: [(usize, &[u8], Packing); 8] = [
-    (0, b"\x1f\x8b", Packing::Gzip),
-    (0, b"\x28\xb5\x2f\xfd", Packing::Zstd),
+const MAGIC: [(usize, &[u8], InputFormat); 8] = [
+    (0, b"\x1f\x8b", InputFormat::Gzip),
+    (0, b"\x28\xb5\x2f\xfd", InputFormat::Zstd),
     // A skippable frame, with which `pzstd` begins.
-    (0, b"\x50\x2a\x4d\x18", Packing::Zstd),
-    (0, b"PK\x03\x04", Packing::Foreign("unzip -p")),
-    (0, b"\xfd7zXZ", Packing::Foreign("xz -dc")),
-    (0, b"BZh", Packing::Foreign("bzip2 -dc")),
-    (16, b"\xed\xda\x0c\xed", Packing::Bolt),
-    (257, b"ustar", Packing::Tar),
+    (0, b"\x50\x2a\x4d\x18", InputFormat::Zstd),
+    (0, b"PK\x03\x04", InputFormat::Foreign("unzip -p")),
+    (0, b"\xfd7zXZ", InputFormat::Foreign("xz -dc")),
+    (0, b"BZh", InputFormat::Foreign("bzip2 -dc")),
+    (16, b"\xed\xda\x0c\xed", InputFormat::Bolt),
+    (257, b"ustar", InputFormat::Tar),
 ];
 
 /// Returns the format of `input`, and a reader that yields the complete input, including the bytes that were examined.
-pub(super) fn detect(mut input: impl Read + 'static) -> io::Result<(Packing, Box<dyn Read>)> {
+pub(super) fn detect(mut input: impl Read + 'static) -> io::Result<(InputFormat, Box<dyn Read>)> {
     let mut head = Vec::new();
     input.by_ref().take(HEAD_BYTES).read_to_end(&mut head)?;
     let found = MAGIC
         .iter()
         .find(|(at, magic, _)| head.get(*at..).is_some_and(|it| it.starts_with(magic)));
     Ok((
-        found.map_or(Packing::Unknown, |it| it.2),
+        found.map_or(InputFormat::Unknown, |it| it.2),
         Box::new(Cursor::new(head).chain(input)),
     ))
 }
 
 /// Removes one layer of gzip or zstd compression, if there is any. Returns the format of the content, and a reader for
 /// that content.
-pub(super) fn decompress(input: impl Read + 'static) -> io::Result<(Packing, Box<dyn Read>)> {
+pub(super) fn decompress(input: impl Read + 'static) -> io::Result<(InputFormat, Box<dyn Read>)> {
     match detect(input)? {
-        (Packing::Gzip, bytes) => detect(MultiGzDecoder::new(bytes)),
-        (Packing::Zstd, bytes) => {
+        (InputFormat::Gzip, bytes) => detect(MultiGzDecoder::new(bytes)),
+        (InputFormat::Zstd, bytes) => {
             let mut decoder = zstd::Decoder::new(bytes)?;
             // Accept the large windows that `zstd --long` can use.
             decoder.window_log_max(31)?;

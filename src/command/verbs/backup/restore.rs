@@ -309,7 +309,7 @@ impl Restore {
             replicas: self.replicas.unwrap_or(if keeps_count { had } else { 0 }),
         };
         let saved_era = outlines().map(|it| it.era).max().unwrap_or(0);
-        let (era, era_of_repeat) = era_floor::eras(self.above, saved_era, backup.hours);
+        let (era, min_era_of_earlier_run) = era_floor::eras(self.above, saved_era, backup.hours);
         let states = sources.iter().map(|it| it.as_ref().map(|it| it.hash));
         let mut request = KeyspaceRestore::new(create, era, states.collect());
         request.spread = (keys == KeyLayout::Spread).then_some(Spread::Even);
@@ -318,7 +318,7 @@ impl Restore {
             sources,
             request,
             replicas: self.replicas,
-            era_of_repeat,
+            min_era_of_earlier_run,
         })
     }
 }

@@ -34,7 +34,7 @@ const ATTEMPT_PAUSE_MS: u64 = 200;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Consistency {
     OneMoment,
-    AnyMoments,
+    AllowOneByOne,
 }
 
 /// A backup that is being taken.

@@ -9,7 +9,7 @@
 
 use super::manifest::MANIFEST_HASH;
 use super::pacer::Pacer;
-use super::packing::{self, Packing};
+use super::packing::{self, InputFormat};
 use margay_client::operator::PAUSE;
 use margay_engine::codes::{Code, Failure};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -225,8 +225,8 @@ pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory
     pacer.catch_signals();
     let folder = private_folder().map_err(temp_folder_failure)?;
     let unpacked = match input.and_then(packing::decompress) {
-        Ok((Packing::Bolt, bytes)) => spool(bytes, folder.path().join("unpacked.db"), pacer),
-        Ok((Packing::Foreign(command), _)) => Err(Failure::new(Code::BackupUnfit)
+        Ok((InputFormat::Bolt, bytes)) => spool(bytes, folder.path().join("unpacked.db"), pacer),
+        Ok((InputFormat::Foreign(command), _)) => Err(Failure::new(Code::BackupUnfit)
             .with("file", path.display())
             .with("reason", "it is compressed, and not with gzip or zstd")
             .remedy(format!(
@@ -253,7 +253,7 @@ fn open_if_packed(path: &Path) -> io::Result<Option<File>> {
         return Ok(kind.is_fifo().then_some(file));
     }
     match packing::detect(file)? {
-        (Packing::Bolt | Packing::Unknown, _) => Ok(None),
+        (InputFormat::Bolt | InputFormat::Unknown, _) => Ok(None),
         _ => File::open(path).map(Some),
     }
 }

@@ -257,7 +257,8 @@ fn what(problem: &Problem) -> String {
     match (&problem.subject, &problem.value) {
         (Subject::Setting(name), Some(value)) => format!("{name} = {value}"),
         (Subject::Setting(name) | Subject::Flag(name), _) => name.clone(),
-        // The column `SOURCE` shows the line with `extends`, which leaves the profile's name for this column.
+        // The column `SOURCE` shows the line with `relies_on_extension`, which leaves the profile's name for this
+        // column.
         (Subject::Profile(name), _) if problem.source.is_some() => name.clone(),
         (Subject::File(_) | Subject::Profile(_), _) => NOTHING.to_owned(),
     }

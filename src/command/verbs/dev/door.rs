@@ -27,7 +27,7 @@ pub(super) enum Api {
 impl Api {
     /// Returns the command-line option for this API, its default address, and a description of the program that most
     /// likely holds the address if it is in use.
-    pub(super) const fn facts(self) -> (&'static str, SocketAddr, &'static str) {
+    pub(super) const fn option_and_defaults(self) -> (&'static str, SocketAddr, &'static str) {
         match self {
             #[cfg(feature = "etcd")]
             Self::Etcd => ("--etcd", etcd::options::LISTEN_DEFAULT, "an etcd"),
@@ -62,7 +62,8 @@ impl DevDoor {
         listen: Option<IpAddr>,
         globals: &Globals,
     ) -> Result<Self, Failure> {
-        let ((option, usual, likely_holder), mut admission) = (api.facts(), Admission::default());
+        let ((option, usual, likely_holder), mut admission) =
+            (api.option_and_defaults(), Admission::default());
         // The door has no TLS for its clients, and acts as the cluster's administrator. With `--tls`, it must therefore
         // stay on loopback, or it would let clients bypass TLS.
         admission.insecure = listen.is_some() && !super::tls::is_wanted(globals)?;

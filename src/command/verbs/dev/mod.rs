@@ -146,7 +146,7 @@ impl Dev {
             .unwrap_or_default();
         self.doors().fold(listen, |all, (api, address)| {
             let address = shell_word::quoted(&address.to_string());
-            format!("{all} {} {address}", api.facts().0)
+            format!("{all} {} {address}", api.option_and_defaults().0)
         })
     }
 
@@ -159,7 +159,10 @@ impl Dev {
         wanted.into_iter().filter_map(|(api, address)| {
             Some((
                 api,
-                address?.unwrap_or(folder::listen_address(api.facts().1, self.listen)),
+                address?.unwrap_or(folder::listen_address(
+                    api.option_and_defaults().1,
+                    self.listen,
+                )),
             ))
         })
     }

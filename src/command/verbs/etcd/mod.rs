@@ -64,7 +64,7 @@ impl Etcd {
         let (listener, address) = listeners.remove(0);
         let _lines = logging::start(globals);
         warn_of_variables();
-        let tls = self.options.admission.followed_certificates(
+        let tls = self.options.admission.watched_certificates(
             self.options
                 .advertised()
                 .into_iter()

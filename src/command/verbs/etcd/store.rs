@@ -6,7 +6,7 @@
 use crate::cluster::service_state::{service_answers, service_states};
 use crate::cluster::services::door_disagreement;
 use crate::cluster::{MachineOffers, endpoint_failure, groups_being_restored, read_map};
-use crate::local::takeover::Takeover;
+use crate::local::takeover::PortConflicts;
 use crate::terminal::{Globals, counted, refused};
 use margay_client::operator::{Deadline, keyspace_create, keyspace_list};
 use margay_engine::codes::{Code, Failure};
@@ -60,7 +60,7 @@ pub(in crate::verbs) fn provide_for_node(
     map: &Map,
     name: &str,
     may_create: bool,
-    takeover: &mut Takeover,
+    takeover: &mut PortConflicts,
 ) -> Result<bool, Failure> {
     let missing = |reason: &str| {
         let failure = Failure::new(Code::DoorWithoutStore).with("keyspace", name);
@@ -120,7 +120,7 @@ pub(in crate::verbs) fn provide_for_node(
 ///
 /// # Errors
 /// Returns the reason why no store may be created.
-fn require_consent(map: &Map, deadline: Deadline, takeover: &Takeover) -> Result<(), String> {
+fn require_consent(map: &Map, deadline: Deadline, takeover: &PortConflicts) -> Result<(), String> {
     let states = service_states(map, deadline);
     if states.iter().any(|(_, it)| it.services.awaits_import) {
         takeover.await_import();

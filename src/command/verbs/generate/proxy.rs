@@ -67,10 +67,10 @@ impl ProxyUnit {
         let shared: Vec<String> = listen
             .iter()
             .map(|it| format!("--listen={it}"))
-            .chain(admission.words())
+            .chain(admission.arguments())
             .collect();
         let files = admission.files().to_vec();
-        let (for_door, for_gateway) = (self.door.words(), self.json.words());
+        let (for_door, for_gateway) = (self.door.words(), self.json.arguments());
         reject_option(
             for_door.first().filter(|_| !self.etcd),
             "a door: add --etcd",

@@ -109,7 +109,7 @@ impl Create {
             KeyspaceCreated::Created(keyspace) => (keyspace, false),
             KeyspaceCreated::Existed(keyspace) => (keyspace, true),
             KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine)
-                if offers.waits_for_rules(&self.machine, &globals.addresses()) =>
+                if offers.needs_newer_rules(&self.machine, &globals.addresses()) =>
             {
                 let what = format!("`{}` keeps entries, and that", self.machine);
                 return Err(self.rules_needed(&what, Rules::KEEPING));

@@ -130,7 +130,7 @@ fn of_pairs(
     let is_own = catalog.is_own(machine);
     let ready = named_options(machine, base).filter(|_| !is_own);
     let (bytes, version) = match (ready, catalog.get(machine)) {
-        (Some(options), _) => (of_ready(machine, options, typed)?, None),
+        (Some(options), _) => (encode_built_in(machine, options, typed)?, None),
         (None, Some(it)) => (
             described_options::of_pairs(&it, base, typed)?,
             Some(it.version()),
@@ -169,7 +169,7 @@ fn name_and_value(typed: &OsStr) -> Option<(&str, &str)> {
 
 /// Encodes the options of a built-in machine. These options have known units, so sizes such as `64MiB` are accepted for
 /// the options that count bytes.
-fn of_ready(
+fn encode_built_in(
     machine: &str,
     mut options: Vec<NamedOption>,
     typed: &[(&str, &str)],

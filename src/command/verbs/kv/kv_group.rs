@@ -27,7 +27,7 @@ pub(super) struct KvGroup {
     pub(super) name: String,
     /// Whether version 3 of the machine is active. Requests are then sent as the owner of the keyspace, whom the
     /// permissions of its users do not restrict.
-    pub(super) takes_callers: OnceCell<bool>,
+    pub(super) supports_callers: OnceCell<bool>,
 }
 
 /// A key with its version and value, as read from its group.
@@ -71,7 +71,7 @@ impl KvGroup {
         As<'static, Q>: Query<Kv>,
     {
         // The query has the same type of answer with and without the wrapper `As`.
-        let reply = match self.takes_callers()? {
+        let reply = match self.supports_callers()? {
             true => self
                 .session
                 .ask(&As(Caller::Owner, *query), level)
@@ -92,8 +92,8 @@ impl KvGroup {
             .map_err(|error| self.failure(error))
     }
 
-    fn takes_callers(&self) -> Result<bool, Failure> {
-        if let Some(known) = self.takes_callers.get() {
+    fn supports_callers(&self) -> Result<bool, Failure> {
+        if let Some(known) = self.supports_callers.get() {
             return Ok(*known);
         }
         let takes = match self
@@ -104,7 +104,7 @@ impl KvGroup {
             Err(ClientError::Refused(Refusal::BadOperation)) => false,
             answer => answer.map_err(|error| self.failure(error))?.takes_callers,
         };
-        Ok(*self.takes_callers.get_or_init(|| takes))
+        Ok(*self.supports_callers.get_or_init(|| takes))
     }
 
     /// Reads all pages of a range, from the same state of the store as the first page. Truncates values to
@@ -278,7 +278,7 @@ impl KvGroup {
     /// any value that fits into one command of a `map`. The largest of them need splitting here, because a transaction
     /// has more overhead.
     fn commit(&self, txn: &Txn<'_>) -> Result<Result<Committed, Refused>, Failure> {
-        if self.takes_callers()? {
+        if self.supports_callers()? {
             return self.commit_as_owner(txn.clone().into());
         }
         let mut bytes = Vec::new();
@@ -314,7 +314,7 @@ impl KvGroup {
     where
         As<'static, C>: Command<Kv, Output = C::Output>,
     {
-        match self.takes_callers()? {
+        match self.supports_callers()? {
             true => self.call(&As(Caller::Owner, command)),
             false => self.call(&command),
         }

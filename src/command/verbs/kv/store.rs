@@ -55,7 +55,7 @@ impl Store {
         let handle = match machine {
             "map" => Handle::Map(keyspaces::typed(&client, &endpoints, name, deadline)?),
             _ => Handle::Kv(KvGroup {
-                takes_callers: std::cell::OnceCell::new(),
+                supports_callers: std::cell::OnceCell::new(),
                 session: keyspaces::typed::<Kv>(&client, &endpoints, name, deadline)?.of(b""),
                 client: client.clone(),
                 endpoints: endpoints.clone(),

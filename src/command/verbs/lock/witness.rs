@@ -22,7 +22,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The handle through which `margay lock` queries its witness.
 pub(super) struct Witness {
     subprocess: Subprocess,
-    questions: u8,
+    query_number: u8,
     /// The signals that the witness reported in its last answer, and that were still pending in this process at that
     /// time.
     early: SignalSet,
@@ -46,7 +46,7 @@ impl Witness {
         before.thread_set_mask()?;
         Ok(Self {
             subprocess: subprocess?,
-            questions: 0,
+            query_number: 0,
             early: SignalSet::default(),
         })
     }
@@ -61,12 +61,12 @@ impl Witness {
     }
 
     fn ask(&mut self) -> SignalSet {
-        self.questions = self.questions.wrapping_add(1);
-        self.subprocess.channel.send(self.questions, 0, None);
+        self.query_number = self.query_number.wrapping_add(1);
+        self.subprocess.channel.send(self.query_number, 0, None);
         let deadline = Deadline::after(ANSWER_TIMEOUT);
         while let Some(left) = deadline.left() {
             match self.subprocess.channel.receive(left) {
-                ReceiveResult::Message { kind, number, .. } if kind == self.questions => {
+                ReceiveResult::Message { kind, number, .. } if kind == self.query_number => {
                     return SignalSet(number);
                 }
                 ReceiveResult::Message { .. } | ReceiveResult::Nothing => {}

@@ -39,7 +39,7 @@ pub(super) struct Refill<'a> {
     /// The address of the new node.
     address: &'a str,
     /// The groups that need a new replica and can get one, each with the number of the lost replica.
-    left: Vec<(GroupId, ReplicaNumber)>,
+    pending: Vec<(GroupId, ReplicaNumber)>,
     /// The groups that could not get a new replica at the last check, each with the reason.
     unfit: BTreeMap<GroupId, Failure>,
     /// The groups in which the replacement has failed. They are not tried again.
@@ -68,7 +68,7 @@ impl<'a> Refill<'a> {
             map: map.clone(),
             node,
             address,
-            left: Vec::new(),
+            pending: Vec::new(),
             unfit: BTreeMap::new(),
             failed: BTreeMap::new(),
         };
@@ -83,7 +83,7 @@ impl<'a> Refill<'a> {
 
     /// Returns the number of groups that still need a new replica and can get one.
     pub(super) fn left_count(&self) -> usize {
-        self.left.len()
+        self.pending.len()
     }
 
     /// Replaces all replicas that can be replaced. The failures of groups other than group 0 are recorded for
@@ -97,7 +97,7 @@ impl<'a> Refill<'a> {
             creation: self.globals.timeout.unwrap_or(CREATION_TIMEOUT),
         };
         // Check again after each round: groups may have been created or deleted, and the new node may have lost power.
-        while !self.left.is_empty() {
+        while !self.pending.is_empty() {
             self.map = read_map(self.globals)?;
             self.failed.extend(self.fill(console, timeouts)?);
             self.map = read_map(self.globals)?;
@@ -161,18 +161,18 @@ impl<'a> Refill<'a> {
         self.failed.retain(|it, _| self.map.group(*it).is_some());
         let groups = self.groups().filter(|it| !self.failed.contains_key(it));
         let groups: Vec<(GroupId, ())> = groups.map(|group| (group, ())).collect();
-        let (mut left, mut unfit) = (Vec::new(), BTreeMap::new());
+        let (mut pending, mut unfit) = (Vec::new(), BTreeMap::new());
         let lost = |group, (): &(), _: &dyn Fn(&str)| self.lost_replica(group);
         each_group(&groups, lost, |event| match event {
-            GroupEvent::End(group, Ok(Some(old))) => left.push((group, old)),
+            GroupEvent::End(group, Ok(Some(old))) => pending.push((group, old)),
             GroupEvent::End(_, Ok(None) | Err(LeaderError::Gone(_))) | GroupEvent::Step(_) => {}
             GroupEvent::End(group, Err(why)) => drop(unfit.insert(group, why.into())),
         });
         if let Some(failure) = unfit.remove(&GroupId::SYSTEM) {
             return Err(failure);
         }
-        left.sort_unstable();
-        (self.left, self.unfit) = (left, unfit);
+        pending.sort_unstable();
+        (self.pending, self.unfit) = (pending, unfit);
         Ok(())
     }
 
@@ -233,10 +233,10 @@ impl<'a> Refill<'a> {
                 on_step,
             )
         };
-        let (all, mut done) = (counted(self.left.len(), "group"), 0);
+        let (all, mut done) = (counted(self.pending.len(), "group"), 0);
         let mut failed = BTreeMap::new();
-        let system_count = self.left.partition_point(|it| it.0 == GroupId::SYSTEM);
-        let (system, others) = self.left.split_at(system_count);
+        let system_count = self.pending.partition_point(|it| it.0 == GroupId::SYSTEM);
+        let (system, others) = self.pending.split_at(system_count);
         for groups in [system, others] {
             each_group(groups, replace, |event| match event {
                 GroupEvent::Step(step) => console.note(&step),

@@ -154,8 +154,8 @@ fn stopping(
         group: it.group.number(),
         keyspace: it.keyspace,
         needed: it.needed,
-        left: numbers(&it.left),
-        lacking: numbers(&it.lacking),
+        left: numbers(&it.connected_ready),
+        lacking: numbers(&it.unready),
     };
     let outages = outage(snapshot, &GroupOverview::all(snapshot), nodes, is_ready);
     outages.into_iter().map(stopping).collect()

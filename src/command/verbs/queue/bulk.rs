@@ -69,8 +69,10 @@ impl Purge {
         let connection = context.connect()?;
         let queue = connection.queues.queue(&self.queue);
         let count = match (self.yes, self.dead) {
-            (false, false) => warn(&connection, &queue, |it| it.waiting + it.delayed)?,
-            (false, true) => warn(&connection, &queue, |it| it.dead)?,
+            (false, false) => {
+                require_confirmation(&connection, &queue, |it| it.waiting + it.delayed)?
+            }
+            (false, true) => require_confirmation(&connection, &queue, |it| it.dead)?,
             (true, false) => queue.purge().map_err(|error| connection.failure(error))?,
             (true, true) => queue
                 .purge_dead()
@@ -86,7 +88,7 @@ impl Delete {
         let connection = context.connect()?;
         let queue = connection.queues.queue(&self.queue);
         let count = match self.yes {
-            false => warn(&connection, &queue, |it| {
+            false => require_confirmation(&connection, &queue, |it| {
                 it.waiting + it.delayed + it.leased + it.dead
             })?,
             true => queue.delete().map_err(|error| connection.failure(error))?,
@@ -98,7 +100,7 @@ impl Delete {
 
 /// Handles a removal without `--yes`, by failing with the number of items that would be lost. Returns `Ok(None)` if the
 /// queue does not exist.
-fn warn(
+fn require_confirmation(
     connection: &Connection<'_>,
     queue: &Queue,
     lost: fn(&Summary) -> u64,

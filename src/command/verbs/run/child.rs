@@ -57,29 +57,29 @@ impl Child {
     /// Starts the process, and restarts it whenever it exits. Never returns, because the kernel ends the process when
     /// the thread that started it ends.
     ///
-    /// `words` returns the command line, or `None` or an error while the process cannot start yet. The process is also
-    /// restarted when `is_outdated` returns true for its command line.
+    /// `arguments` returns the command line, or `None` or an error while the process cannot start yet. The process is
+    /// also restarted when `is_outdated` returns true for its command line.
     pub(super) fn supervise(
         &self,
-        mut words: impl FnMut() -> Result<Option<Vec<String>>, Failure>,
+        mut arguments: impl FnMut() -> Result<Option<Vec<String>>, Failure>,
         is_outdated: impl Fn(&[String]) -> bool,
     ) {
         let verb = &self.verb;
         let mut waiting = WaitLogger::new(Code::DoorDown, format!("`margay {verb}` waits"));
         let (mut pause, mut outage) = (PAUSE_MIN, STARTING.to_owned());
         while !self.state().is_stopped {
-            let words = words().inspect_err(|failure| {
+            let arguments = arguments().inspect_err(|failure| {
                 waiting.log(failure);
                 report_outage(verb, &format!("waits: {}", in_one_line(failure)));
             });
-            let Ok(Some(words)) = words else {
+            let Ok(Some(arguments)) = arguments else {
                 thread::sleep(PAUSE_MIN);
                 continue;
             };
             report_outage(verb, &outage);
             let early_exit_deadline = Deadline::after(PAUSE_MAX);
             let Some(end) = self
-                .run(&words, || is_outdated(&words))
+                .run(&arguments, || is_outdated(&arguments))
                 .unwrap_or_else(|it| Some(it.to_string()))
             else {
                 break;
@@ -99,8 +99,12 @@ impl Child {
     }
 
     /// Runs the process once. Returns a description of its exit status, or `None` if `stop_all` is stopping it.
-    fn run(&self, words: &[String], is_outdated: impl Fn() -> bool) -> io::Result<Option<String>> {
-        let mut command = own_program(&Vec::from_iter(words.iter().map(String::as_str)))?;
+    fn run(
+        &self,
+        arguments: &[String],
+        is_outdated: impl Fn() -> bool,
+    ) -> io::Result<Option<String>> {
+        let mut command = own_program(&Vec::from_iter(arguments.iter().map(String::as_str)))?;
         let heartbeat = HeartbeatReceiver::of(command.stdout(Stdio::null()))?;
         let mut silent_polls: Option<u32> = None;
         let mut polls: u64 = 0;

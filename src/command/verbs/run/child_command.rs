@@ -41,7 +41,7 @@ struct ParsedArguments<V: Args> {
 #[derive(Clone)]
 pub(super) struct ChildCommand {
     /// The arguments, beginning with the subcommand.
-    words: Vec<String>,
+    arguments: Vec<String>,
     security: Option<SecurityConfig>,
     /// The memory that the child process may use in total.
     pub(super) memory_bytes: u64,
@@ -63,7 +63,7 @@ impl ChildCommand {
     ) -> Result<Self, Failure> {
         let verb = setting.trim_end_matches(".listen");
         let mut command = Self {
-            words: [&[verb.to_owned()], &door.options[..]].concat(),
+            arguments: [&[verb.to_owned()], &door.options[..]].concat(),
             security: security.cloned(),
             memory_bytes: 0,
             etcd: None,
@@ -97,7 +97,7 @@ impl ChildCommand {
     }
 
     pub(super) fn verb(&self) -> &str {
-        &self.words[0]
+        &self.arguments[0]
     }
 
     /// Reads the certificates, and returns this command line with `--caller-roles` added if they require it. That
@@ -111,7 +111,7 @@ impl ChildCommand {
     pub(super) fn with_certificates(&self) -> Result<Self, Failure> {
         let mut command = self.clone();
         let (globals, admission) = self.admission()?;
-        let has_node_key = is_of_node(&globals)?;
+        let has_node_key = uses_node_certificate(&globals)?;
         let is_gateway = self.etcd.is_none();
         if trusts_cluster(&admission, self.security.as_ref())? || (is_gateway && has_node_key) {
             if !self.has("--trusted-ca-file") {
@@ -128,21 +128,21 @@ impl ChildCommand {
     ///
     /// # Errors
     /// Fails like [`Self::with_certificates`].
-    pub(super) fn words(
+    pub(super) fn arguments(
         &self,
         node: &Membership,
         parent: &ParentNode,
     ) -> Result<Vec<String>, Failure> {
-        let mut words = self.with_certificates()?.words;
-        words.extend([
+        let mut arguments = self.with_certificates()?.arguments;
+        arguments.extend([
             format!("--endpoints={}", parent.address()),
             format!("--cluster={}", node.cluster_name),
             parent.argument(),
         ]);
         if self.etcd.is_some() {
-            words.extend(["--no-create".to_owned(), format!("--node={}", node.node)]);
+            arguments.extend(["--no-create".to_owned(), format!("--node={}", node.node)]);
         }
-        Ok(words)
+        Ok(arguments)
     }
 
     fn add_tls(&mut self, security: &SecurityConfig) {
@@ -218,7 +218,7 @@ impl ChildCommand {
     }
 
     fn parse<V: Args>(&self) -> Result<ParsedArguments<V>, Failure> {
-        ParsedArguments::<V>::try_parse_from(&self.words).map_err(|error| {
+        ParsedArguments::<V>::try_parse_from(&self.arguments).map_err(|error| {
             if !error.use_stderr() {
                 return self.refused("--help and --version start no process");
             }
@@ -229,19 +229,19 @@ impl ChildCommand {
     }
 
     fn has(&self, flag: &str) -> bool {
-        (self.words.iter()).any(|it| it.split('=').next() == Some(flag))
+        (self.arguments.iter()).any(|it| it.split('=').next() == Some(flag))
     }
 
     /// Adds an option, unless the operator has already given it.
     fn add(&mut self, flag: &str, value: impl Display) {
         if !self.has(flag) {
-            self.words.push(format!("{flag}={value}"));
+            self.arguments.push(format!("{flag}={value}"));
         }
     }
 
     fn add_switch(&mut self, flag: &str) {
         if !self.has(flag) {
-            self.words.push(flag.to_owned());
+            self.arguments.push(flag.to_owned());
         }
     }
 
@@ -256,7 +256,7 @@ impl ChildCommand {
 
 /// Returns whether the child authenticates to the cluster with the certificate of a node. Such a certificate has all
 /// rights.
-fn is_of_node(globals: &Globals) -> Result<bool, Failure> {
+fn uses_node_certificate(globals: &Globals) -> Result<bool, Failure> {
     let typed = globals.tls.explicit();
     let Some(certificate) = typed.certificate else {
         return Ok(false);

@@ -13,7 +13,7 @@ use super::store_permit::StorePermit;
 use crate::cluster::read_map;
 use crate::local::identity::Membership;
 use crate::local::parent_node::ParentNode;
-use crate::local::takeover::Takeover;
+use crate::local::takeover::PortConflicts;
 use crate::local::{identity, runtime_failure};
 use crate::terminal::{Globals, rough_size};
 use margay_engine::codes::{Code, Failure};
@@ -149,7 +149,7 @@ impl Services {
         signals: Signals,
     ) -> Result<(RunningChildren, Signals), Failure> {
         let (takeover, permit) = (
-            Takeover::begin(config),
+            PortConflicts::begin(config),
             StorePermit::begin(config, is_blank),
         );
         let door_keyspace = self.commands.iter().find_map(|it| Some(it.etcd.clone()?.0));
@@ -201,7 +201,7 @@ impl Services {
         }))
     }
 
-    /// Returns whether the node's address differs from the address in `words`, the command line of a child. Such a
+    /// Returns whether the node's address differs from the address in `arguments`, the command line of a child. Such a
     /// child must be restarted: it routes the old address to this host, but that address may belong to another node by
     /// now.
     fn has_moved(&self, words: &[String]) -> bool {
@@ -213,7 +213,7 @@ impl Services {
     fn words_when_ready(
         &self,
         command: &ChildCommand,
-        takeover: &mut Takeover,
+        takeover: &mut PortConflicts,
         permit: &StorePermit,
         globals: &Globals,
     ) -> Result<Option<Vec<String>>, Failure> {
@@ -246,7 +246,7 @@ impl Services {
         {
             return Ok(None);
         }
-        command.words(&node, &parent).map(Some)
+        command.arguments(&node, &parent).map(Some)
     }
 }
 

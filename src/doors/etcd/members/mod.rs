@@ -72,7 +72,7 @@ impl Members {
             let state = it.state();
             let (locations, store) = (state.list.unlisted(own, state.store.0), state.store);
             drop(state);
-            let trouble = locations.into_iter().find_map(|location| {
+            let health_problem = locations.into_iter().find_map(|location| {
                 let node = location.node;
                 let why = unlisted
                     .entry(node)
@@ -83,7 +83,7 @@ impl Members {
                     "the replica on node {node} is no listed member, and not healthy: {why}"
                 ))
             });
-            it.state().unlisted_trouble = trouble;
+            it.state().unlisted_trouble = health_problem;
         })?;
         members.repeat("members", LIST_PAUSE, move |it| {
             list.refresh(own, &endpoints);
@@ -118,14 +118,14 @@ impl Members {
     }
 
     /// Returns why this node's replica of the store is unhealthy, or `None` if it is healthy.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(super) fn health_problem(&self) -> Option<String> {
         self.state().replica.trouble.clone()
     }
 
     /// Returns why this node's replica, or else a replica on a node outside the member list, is unhealthy. A client
     /// that checks all listed members would otherwise miss the unlisted replica.
     pub(super) fn any_trouble(&self) -> Option<String> {
-        self.trouble()
+        self.health_problem()
             .or_else(|| self.state().unlisted_trouble.clone())
     }
 

@@ -11,7 +11,7 @@ impl<T: prost::Message + Json + 'static> Message for T {}
 
 /// The encoding of a call's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::etcd) enum Dialect {
+pub(in crate::etcd) enum Encoding {
     /// Each message is protobuf, preceded by a compression flag and a four-byte length. Trailers report how the call
     /// ended.
     Grpc,
@@ -19,7 +19,7 @@ pub(in crate::etcd) enum Dialect {
     Json,
 }
 
-impl Dialect {
+impl Encoding {
     /// Returns how many copies of a message are in memory at once while it is converted between this encoding and the
     /// cluster's.
     pub(in crate::etcd) const fn copies(self) -> usize {

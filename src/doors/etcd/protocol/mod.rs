@@ -15,7 +15,7 @@ mod unread_counter;
 
 pub(super) use authority::{AuthorityRewriter, Traffic};
 pub(super) use coalescing_socket::coalesce_writes;
-pub(super) use dialect::{Dialect, Message};
+pub(super) use dialect::{Encoding, Message};
 pub(super) use pacing::Throttle;
 pub(super) use request_reader::RequestReader;
 pub(super) use response_writer::{Body, ResponseWriter, answer, plain, refusal, stream};

@@ -2,7 +2,7 @@
 //! memory for the buffered bytes.
 
 use super::backlog::Backlog;
-use super::dialect::{Dialect, Message, PREFIX_BYTES, malformed};
+use super::dialect::{Encoding, Message, PREFIX_BYTES, malformed};
 use super::messages::TxnRequest;
 use super::pacing::Throttle;
 use super::transaction;
@@ -37,7 +37,7 @@ impl Source {
 /// Splits the body of a request into messages.
 pub(in crate::etcd) struct RequestReader {
     body: Option<Source>,
-    dialect: Dialect,
+    dialect: Encoding,
     limits: RequestLimits,
     buffer: BytesMut,
     scanner: JsonScanner,
@@ -49,7 +49,7 @@ pub(in crate::etcd) struct RequestReader {
 impl RequestReader {
     pub(in crate::etcd) fn new(
         body: Incoming,
-        dialect: Dialect,
+        dialect: Encoding,
         limits: RequestLimits,
         reservation: Reservation,
     ) -> Self {
@@ -122,7 +122,7 @@ impl RequestReader {
     async fn drain(&mut self) {
         let mut read_bytes = std::mem::take(&mut self.buffer).len();
         self.reservation.force(0);
-        while self.dialect == Dialect::Json
+        while self.dialect == Encoding::Json
             && read_bytes <= self.limits.json_bytes()
             && let Some(body) = &mut self.body
             && let Ok(Some(data)) = body.next().await
@@ -143,8 +143,8 @@ impl RequestReader {
                 return Err(failure);
             }
             match self.dialect {
-                Dialect::Json => check_size(self.buffer.len(), self.limits.json_bytes())?,
-                Dialect::Grpc => {
+                Encoding::Json => check_size(self.buffer.len(), self.limits.json_bytes())?,
+                Encoding::Grpc => {
                     if frame_bytes(&self.buffer, self.limits)?
                         .is_some_and(|it| self.buffer.len() > PREFIX_BYTES + it)
                     {
@@ -157,7 +157,7 @@ impl RequestReader {
             (self.dialect, self.limits, std::mem::take(&mut self.buffer));
         let separators = || buffer.iter().filter(|it| matches!(it, b',' | b'{')).count();
         let is_large = buffer.len() > SMALL_BYTES_MAX
-            || (dialect == Dialect::Json && separators() > INLINE_ITEMS_MAX);
+            || (dialect == Encoding::Json && separators() > INLINE_ITEMS_MAX);
         let decode = move || {
             let decoded = take_message(dialect, limits, &mut JsonScanner::default(), &mut buffer)?;
             match (buffer.trim_ascii().is_empty(), decoded) {
@@ -203,12 +203,12 @@ impl RequestReader {
 /// Removes and decodes the first message in the buffer, if it is complete. Also returns the number of its items: the
 /// values in JSON, or the comparisons and operations of a gRPC transaction.
 fn take_message<M: Message>(
-    dialect: Dialect,
+    dialect: Encoding,
     limits: RequestLimits,
     scanner: &mut JsonScanner,
     buffer: &mut BytesMut,
 ) -> Result<Option<(M, usize)>> {
-    if dialect == Dialect::Json {
+    if dialect == Encoding::Json {
         return scanner
             .take_object(buffer, limits)?
             .map(|(text, items)| Ok((parse(&text, limits)?, items)))

@@ -4,7 +4,7 @@
 //! the connection in small pieces, so that the rest can be dropped at any time. In a JSON stream, a message must be
 //! handed over in one piece. Its memory is reclaimed by closing the connection.
 
-use super::dialect::{Dialect, Message, PREFIX_BYTES};
+use super::dialect::{Encoding, Message, PREFIX_BYTES};
 use super::messages::RangeResponse;
 use super::unread_counter::UnreadCounter;
 use crate::etcd::failure::{Failure, GONE, Result};
@@ -119,8 +119,8 @@ pub(in crate::etcd) fn plain(
 }
 
 /// Builds the response of a call that failed before its first message.
-pub(in crate::etcd) fn refusal(dialect: Dialect, failure: &Failure) -> Response<Body> {
-    if dialect == Dialect::Json {
+pub(in crate::etcd) fn refusal(dialect: Encoding, failure: &Failure) -> Response<Body> {
+    if dialect == Encoding::Json {
         let mut body = error(failure);
         // Clients that were written for etcd 3.4 read only the field `error`.
         body["error"] = body["message"].clone();
@@ -137,7 +137,7 @@ pub(in crate::etcd) fn refusal(dialect: Dialect, failure: &Failure) -> Response<
 
 /// Builds the response of a unary call. `reservation` covers the memory of `message`.
 pub(in crate::etcd) fn answer<M: Message>(
-    dialect: Dialect,
+    dialect: Encoding,
     message: M,
     reservation: Reservation,
 ) -> Response<Body> {
@@ -152,8 +152,8 @@ pub(in crate::etcd) fn answer<M: Message>(
     }
     let data = encode(dialect, &message, false);
     match dialect {
-        Dialect::Json => plain(StatusCode::OK, JSON, data),
-        Dialect::Grpc => {
+        Encoding::Json => plain(StatusCode::OK, JSON, data),
+        Encoding::Grpc => {
             let mut response = plain(StatusCode::OK, GRPC, data);
             response.body_mut().has_trailers = true;
             response
@@ -164,7 +164,7 @@ pub(in crate::etcd) fn answer<M: Message>(
 /// Builds the response of a streaming call, and the writer for its messages. `pool` is the pool in which the caller
 /// reserves their memory. Notifying `hang_up` closes the call's connection.
 pub(in crate::etcd) fn stream(
-    dialect: Dialect,
+    dialect: Encoding,
     pool: &MemoryPool,
     hang_up: Arc<Notify>,
 ) -> (ResponseWriter, Response<Body>) {
@@ -172,7 +172,7 @@ pub(in crate::etcd) fn stream(
 }
 
 fn open(
-    dialect: Dialect,
+    dialect: Encoding,
     pool: &MemoryPool,
     hang_up: Option<Arc<Notify>>,
 ) -> (ResponseWriter, Response<Body>) {
@@ -189,14 +189,18 @@ fn open(
         is_in_message: false,
         queued: Vec::new(),
     };
-    let content_type = if dialect == Dialect::Grpc { GRPC } else { JSON };
+    let content_type = if dialect == Encoding::Grpc {
+        GRPC
+    } else {
+        JSON
+    };
     (writer, response(StatusCode::OK, content_type, body))
 }
 
 /// Sends messages into the body of a response.
 pub(in crate::etcd) struct ResponseWriter {
     sender: Sender<Option<Frame<Bytes>>>,
-    dialect: Dialect,
+    dialect: Encoding,
     pool: MemoryPool,
     /// Closes the connection when notified. It is `None` for a unary call.
     hang_up: Option<Arc<Notify>>,
@@ -223,7 +227,7 @@ impl ResponseWriter {
         self.flush().await?;
         let (dialect, is_stream, bytes) =
             (self.dialect, self.hang_up.is_some(), message.encoded_len());
-        if dialect == Dialect::Grpc
+        if dialect == Encoding::Grpc
             && bytes > SMALL_BYTES_MAX
             && let Some(range) = (&mut message as &mut dyn Any).downcast_mut::<RangeResponse>()
         {
@@ -240,8 +244,8 @@ impl ResponseWriter {
         };
         match dialect {
             // Some JSON clients treat each HTTP chunk of a stream as one message.
-            Dialect::Json if is_stream => self.put_whole(encoded).await?,
-            Dialect::Json | Dialect::Grpc => self.put_in_pieces(&encoded).await?,
+            Encoding::Json if is_stream => self.put_whole(encoded).await?,
+            Encoding::Json | Encoding::Grpc => self.put_in_pieces(&encoded).await?,
         }
         self.is_in_message = false;
         Ok(())
@@ -251,7 +255,7 @@ impl ResponseWriter {
     /// wakeup of the connection's task and a write.
     pub(in crate::etcd) async fn queue<M: Message>(&mut self, message: M) -> Result<()> {
         let bytes = message.encoded_len();
-        if self.dialect == Dialect::Json || bytes > QUEUED_BYTES_MAX {
+        if self.dialect == Encoding::Json || bytes > QUEUED_BYTES_MAX {
             return self.send(message).await;
         }
         if self.queued.len() + PREFIX_BYTES + bytes > QUEUED_BYTES_MAX {
@@ -368,14 +372,14 @@ impl ResponseWriter {
     pub(in crate::etcd) async fn end(mut self, result: Result<()>) {
         if self.is_in_message {
             // The connection may still hold the whole message, so close it to free that memory.
-            if let (Dialect::Json, Some(hang_up)) = (self.dialect, self.hang_up) {
+            if let (Encoding::Json, Some(hang_up)) = (self.dialect, self.hang_up) {
                 hang_up.notify_one();
             }
             return;
         }
         let last = match (self.dialect, result.err()) {
-            (Dialect::Grpc, failure) => Some(Frame::trailers(trailers(failure.as_ref()))),
-            (Dialect::Json, failure) => {
+            (Encoding::Grpc, failure) => Some(Frame::trailers(trailers(failure.as_ref()))),
+            (Encoding::Json, failure) => {
                 failure.map(|it| Frame::data(format!("{}\n", json!({"error": error(&it)})).into()))
             }
         };
@@ -395,11 +399,11 @@ impl ResponseWriter {
     }
 }
 
-fn encode<M: Message>(dialect: Dialect, message: &M, is_stream: bool) -> Vec<u8> {
+fn encode<M: Message>(dialect: Encoding, message: &M, is_stream: bool) -> Vec<u8> {
     match dialect {
-        Dialect::Json if is_stream => format!("{{\"result\":{}}}\n", message.write()).into_bytes(),
-        Dialect::Json => message.write().to_string().into_bytes(),
-        Dialect::Grpc => {
+        Encoding::Json if is_stream => format!("{{\"result\":{}}}\n", message.write()).into_bytes(),
+        Encoding::Json => message.write().to_string().into_bytes(),
+        Encoding::Grpc => {
             let bytes = message.encoded_len();
             let mut frame = prefix(bytes, bytes);
             message.encode(&mut frame).expect("a vector grows");
@@ -469,7 +473,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_stops_reading_gives_back_the_room_and_sees_an_error() {
         let (pool, message, reservation) = large();
-        let body = answer(Dialect::Grpc, message, reservation).into_body();
+        let body = answer(Encoding::Grpc, message, reservation).into_body();
         sleep(STALL_TIMEOUT / 2).await;
         assert!(pool.used_bytes() > 0);
         sleep(STALL_TIMEOUT).await;
@@ -480,7 +484,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn it_has_less_time_when_another_lacks_the_room() {
         let (pool, message, reservation) = large();
-        let _body = answer(Dialect::Grpc, message, reservation);
+        let _body = answer(Encoding::Grpc, message, reservation);
         for is_given in [false, false, true] {
             assert_eq!(pool.reserve().grow(500_000).is_ok(), is_given);
             sleep(2 * CONTENDED_STALL_TIMEOUT).await;
@@ -490,7 +494,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_connection_that_keeps_a_whole_message_is_closed_when_the_room_is_wanted() {
         let ((pool, message, _), hang_up) = (large(), Arc::new(Notify::new()));
-        let (mut writer, mut response) = stream(Dialect::Json, &pool, Arc::clone(&hang_up));
+        let (mut writer, mut response) = stream(Encoding::Json, &pool, Arc::clone(&hang_up));
         let written = async { drop(response.body_mut().frame().await) };
         assert_eq!(
             tokio::join!(writer.send(message.clone()), written).0,

@@ -188,11 +188,11 @@ impl Hub {
     /// Opens a session, and polls the store in it until no watchers are left.
     async fn listen(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
-        let (mut head_bytes, mut seen, mut rights_changes) = (VALUE_HEAD_BYTES, None, 0);
+        let (mut value_prefix_bytes, mut seen, mut rights_changes) = (VALUE_HEAD_BYTES, None, 0);
         loop {
             let began_ns = now_ns();
             let index = self
-                .catch_up(store, &session, seen, &mut head_bytes)
+                .catch_up(store, &session, seen, &mut value_prefix_bytes)
                 .await?;
             if seen.replace(index) == Some(index)
                 && Duration::from_nanos(now_ns() - began_ns) < POLL
@@ -212,14 +212,14 @@ impl Hub {
     }
 
     /// Waits briefly for a log entry after `seen`, and then adds all new changes to the ring. Returns the log index up
-    /// to which the ring is complete. `head_bytes` is how many bytes of each value to request, and is adjusted to the
-    /// workload.
+    /// to which the ring is complete. `value_prefix_bytes` is how many bytes of each value to request, and is adjusted
+    /// to the workload.
     async fn catch_up(
         &self,
         store: &Store,
         session: &Session<Kv>,
         mut seen: Option<Index>,
-        head_bytes: &mut u32,
+        value_prefix_bytes: &mut u32,
     ) -> Result<Index> {
         // Use a private pool, so that watchers that hold memory cannot block the hub.
         let pool = MemoryPool::new(
@@ -229,7 +229,7 @@ impl Hub {
         loop {
             let head = self.ring().head();
             let mut query = Changes::new(Keys::From(&[]), Position::after(head));
-            (query.has_previous, query.value_bytes_max) = (true, *head_bytes);
+            (query.has_previous, query.value_bytes_max) = (true, *value_prefix_bytes);
             let is_wanted = |key: &[u8]| self.ring().is_watched(key);
             let waiting = seen.take().map(|it| session.after(it));
             let pulled = pull(
@@ -253,8 +253,8 @@ impl Hub {
                     revision,
                     index,
                 }) => {
-                    *head_bytes = head_bytes_after(&events, |key| ring.is_watched(key))
-                        .unwrap_or(*head_bytes);
+                    *value_prefix_bytes = head_bytes_after(&events, |key| ring.is_watched(key))
+                        .unwrap_or(*value_prefix_bytes);
                     ring.extend(events, through);
                     if through >= revision {
                         return Ok(index);

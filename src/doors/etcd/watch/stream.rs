@@ -115,7 +115,7 @@ impl Stream<'_> {
                 self.send_progress().await?;
                 self.writer.flush().await?;
             }
-            let is_early = !self.progress_wanted.is_empty();
+            let awaits_progress = !self.progress_wanted.is_empty();
             tokio::select! {
                 biased;
                 requests = reader.batch::<WatchRequest>(REQUESTS_AT_ONCE), if self.is_open => {
@@ -125,7 +125,7 @@ impl Stream<'_> {
                 }
                 _ = period.tick() => self.notify_quiet_watchers().await?,
                 () = tokio::task::consume_budget(), if has_served => {}
-                () = moved, if is_early => {}
+                () = moved, if awaits_progress => {}
                 () = wake.notified() => {}
             }
         }

@@ -123,7 +123,7 @@ impl RecoveryOptions {
             })?,
             Some(node) => named_survivor(survivors, node, nodes)?,
         };
-        self.require_consent(survivors, kept, nodes)?;
+        self.check_lost_entries(survivors, kept, nodes)?;
         let ahead = survivors.ahead_of(kept);
         if ahead.is_empty() || self.may_lose_committed {
             return Ok(kept);
@@ -142,7 +142,7 @@ impl RecoveryOptions {
     /// Checks that continuing from the replica `kept` gives up no retained entries without need or consent. Retained
     /// entries are log entries that a machine keeps as part of its state. They may be given up only if no other
     /// reachable replica may have them or their effect, and the operator has passed `--lose-committed`.
-    fn require_consent(
+    fn check_lost_entries(
         &self,
         survivors: &GroupSurvivors,
         kept: &Survivor,

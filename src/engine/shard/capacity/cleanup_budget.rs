@@ -16,7 +16,7 @@ const TICK_BYTES_MAX: u64 = 4096;
 pub(crate) struct CleanupBudget {
     /// The number of tick entries that may still be appended for timers. `None` until a deletion or a cleanup grants a
     /// budget.
-    spare_ticks: Option<u64>,
+    tick_entries_left: Option<u64>,
     /// The times of the first and the last of the consecutive checks that found a shortage.
     shortage_ticks: Option<(u64, u64)>,
     /// The earliest time of the next cleanup.
@@ -28,7 +28,7 @@ impl CleanupBudget {
     /// many tick entries as fit into a quarter of a log segment. An earlier grant is not topped up, because clients can
     /// send any number of deletions.
     pub(crate) fn on_deletion(&mut self, segment_bytes: u64) {
-        self.spare_ticks
+        self.tick_entries_left
             .get_or_insert(segment_bytes / 4 / TICK_BYTES_MAX);
     }
 
@@ -36,16 +36,16 @@ impl CleanupBudget {
     /// deletions, cleanups may refill it repeatedly, because the machine itself stops supplying them when it is done.
     pub(crate) fn on_cleanup(&mut self, tick: u64, segment_bytes: u64) {
         self.cleanup_tick = tick + CLEANUP_TICKS;
-        self.spare_ticks = None;
+        self.tick_entries_left = None;
         self.on_deletion(segment_bytes);
     }
 
     /// Returns whether a tick entry may be appended for a timer that is due. During a shortage, the entry is taken from
     /// the budget. If there is space, the entry is allowed and the budget is discarded.
-    pub(crate) fn take_tick(&mut self, has_space: bool) -> bool {
-        let is_allowed = has_space || self.spare_ticks > Some(0);
-        self.spare_ticks = self
-            .spare_ticks
+    pub(crate) fn take_tick_entry(&mut self, has_space: bool) -> bool {
+        let is_allowed = has_space || self.tick_entries_left > Some(0);
+        self.tick_entries_left = self
+            .tick_entries_left
             .filter(|_| !has_space)
             .map(|it| it.saturating_sub(1));
         is_allowed
@@ -58,7 +58,7 @@ impl CleanupBudget {
             .filter(|(_, last)| tick - last <= HOUSEKEEPING_TICKS);
         if before.is_none() {
             // A new shortage begins. If an earlier one used up the budget, allow a new grant.
-            self.spare_ticks.take_if(|it| *it == 0);
+            self.tick_entries_left.take_if(|it| *it == 0);
         }
         let first = before.map_or(tick, |(first, _)| first);
         self.shortage_ticks = Some((first, tick));

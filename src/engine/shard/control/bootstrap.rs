@@ -22,7 +22,7 @@ pub(crate) struct Founding {
     /// The cluster for which this node is reserved. The reservation may have expired.
     claimed: Option<Reservation>,
     /// The bootstrap requests that wait for their answer until the cluster is formed.
-    founders: Vec<Requester>,
+    waiting_requests: Vec<Requester>,
 }
 
 /// The reservation of a blank node for one cluster.
@@ -158,7 +158,7 @@ impl Founding {
         if genesis.member(incarnation).is_none() {
             return Some(BootstrapAnswer::NotMe { incarnation });
         }
-        if self.founders.len() >= WAITING_FOUNDERS_MAX {
+        if self.waiting_requests.len() >= WAITING_FOUNDERS_MAX {
             context.refuse(
                 to,
                 ResponseHead::default(),
@@ -168,7 +168,7 @@ impl Founding {
             );
             return None;
         }
-        self.founders.push(to);
+        self.waiting_requests.push(to);
         if manifest.forming().is_none() {
             manifest.begin_forming(genesis.clone());
         }
@@ -177,7 +177,7 @@ impl Founding {
 
     /// Answers all queued bootstrap requests. Called when the formation of the cluster is durable.
     pub(crate) fn answer_founders<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        for to in std::mem::take(&mut self.founders) {
+        for to in std::mem::take(&mut self.waiting_requests) {
             if context
                 .send_answer::<Bootstrap>(to, &BootstrapAnswer::Formed)
                 .is_err()

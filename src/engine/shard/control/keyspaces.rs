@@ -183,7 +183,7 @@ fn plan_creation<S: Environment>(
     {
         return Ok(Err(KeyspaceRefusal::UnknownMachine));
     }
-    if find_other_replicas(system, changes, &request)? {
+    if exists_with_other_replica_count(system, changes, &request)? {
         return Ok(Err(KeyspaceRefusal::Exists));
     }
     let known = options_of_keyspace(system, &request.name)?;
@@ -283,7 +283,7 @@ fn settings_of<S: Environment>(
 
 /// Returns whether the keyspace already exists with a different number of replicas than the request names. Returns
 /// `false` if the request names no number.
-fn find_other_replicas<S: Environment>(
+fn exists_with_other_replica_count<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
     request: &KeyspaceCreate,

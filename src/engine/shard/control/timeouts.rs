@@ -17,7 +17,7 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::timing::{Timing, TimingOrder, timeout_ticks};
+use crate::shard::parts::timing::{Timing, TimingSettings, timeout_ticks};
 use crate::shard::parts::{Environment, SiblingMessage, SiblingPayload};
 use crate::shard::replica::{Groups, ShardContext};
 use margay_raft::Options;
@@ -79,7 +79,7 @@ impl Timeouts {
     fn read_timing<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
-        order: &mut TimingOrder,
+        order: &mut TimingSettings,
     ) {
         let Some(group) = system.replica() else {
             return;
@@ -103,7 +103,7 @@ impl Timeouts {
         };
         self.read = Some(applied);
         let set = ClusterSetting::ELECTION_TIMEOUT.among(&list.settings);
-        let timeout = set.map_or(system.context.timing.usual(), timeout_ticks);
+        let timeout = set.map_or(system.context.timing.default_timeout(), timeout_ticks);
         let timeout = timeout.max(system.context.facts.election_timeout_min);
         if timeout != order.timeout {
             (order.timeout, order.change) = (timeout, order.change + 1);
@@ -123,7 +123,7 @@ impl Timeouts {
         &self,
         system: &SystemGroup<'_, S>,
         manifest: &mut Manifest<S::Disk>,
-        order: &mut TimingOrder,
+        order: &mut TimingSettings,
     ) {
         // Do nothing until the settings have been read. Under older cluster versions they never are: no lease relies on
         // a promise there, and nothing new may be written to the manifest.
@@ -145,7 +145,7 @@ impl Timeouts {
 pub(crate) fn on_order<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    order: TimingOrder,
+    order: TimingSettings,
 ) {
     let options = context.timing.begin_change(order, context.alarms.tick());
     set_options(groups, context, options);

@@ -48,8 +48,8 @@ const COPIES_MAX: usize = 8;
 /// forgotten.
 const REFUSED_MAX: usize = 256;
 
-/// The placeholder boot id under which `on_successor` records all its refusals for one node.
-const SUCCESSORS: ProcessLife = ProcessLife::new(0);
+/// The placeholder boot id under which `on_recovered_copy` records all its refusals for one node.
+const RECOVERED_COPY: ProcessLife = ProcessLife::new(0);
 
 /// A shard's records of the peer processes that it has admitted or refused.
 #[derive(Debug, Default)]
@@ -171,7 +171,7 @@ impl Twins {
     }
 
     /// Records the refusal of a caller whose node table stems from a forced recovery of a copy of `node`.
-    pub(crate) fn on_successor<S: Environment>(
+    pub(crate) fn on_recovered_copy<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         node: NodeId,
@@ -180,7 +180,7 @@ impl Twins {
             "node {node} or a copy of it was recovered by force, and the nodes of that history are refused; \
              if the recovery was meant, stop this node"
         );
-        self.refuse(context, node, SUCCESSORS, |_| Some(text));
+        self.refuse(context, node, RECOVERED_COPY, |_| Some(text));
     }
 
     /// Records a refusal, and logs its warning if that has changed. `text` receives the tick at which this process was
@@ -218,7 +218,7 @@ impl Twins {
     pub(crate) fn contested<S: Environment>(&self, context: &ShardContext<S>) -> BTreeSet<NodeId> {
         let processes = self
             .recent(context)
-            .filter(|((_, boot_id), _)| *boot_id != SUCCESSORS);
+            .filter(|((_, boot_id), _)| *boot_id != RECOVERED_COPY);
         processes.map(|((node, _), _)| *node).collect()
     }
 

@@ -59,7 +59,7 @@ impl GroupInventory {
     }
 
     /// Returns whether there is a census, and it shows that no group was ever deleted.
-    pub(crate) fn has_all_groups(&self) -> bool {
+    pub(crate) fn has_no_deletions(&self) -> bool {
         let has_no_deletions =
             |it: &Arc<Census>| it.deleted.is_empty() && it.forgotten == Index::ZERO;
         self.census.as_ref().is_some_and(has_no_deletions)

@@ -25,7 +25,7 @@ const TIMEOUT_CHANGE_TICKS_MIN: u64 = 100;
 
 /// The timing settings that shard 0 decides for all shards of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TimingOrder {
+pub(crate) struct TimingSettings {
     /// The number of times that `timeout` has changed.
     pub(crate) change: u64,
     pub(crate) timeout: Ticks,
@@ -37,12 +37,12 @@ pub(crate) struct TimingOrder {
 /// The timeouts of a shard.
 #[derive(Debug)]
 pub(crate) struct Timing {
-    order: TimingOrder,
+    order: TimingSettings,
     /// The Raft options, which all replicas of the shard share.
     options: Arc<Options>,
     /// The default election timeout, which applies if the cluster sets none. The waiting times in `limits` are chosen
     /// for this timeout.
-    usual: Ticks,
+    default_timeout: Ticks,
     /// The tick at which the transition period of the current change ends.
     change_end: Option<u64>,
 }
@@ -72,15 +72,19 @@ pub fn timeout_ticks(time_ms: u64) -> Ticks {
 }
 
 impl Timing {
-    /// Returns the timeouts at the start of the process. `kept` is the election timeout from the manifest, where 0
-    /// stands for the default.
-    pub(crate) fn new(facts: &NodeFacts, kept: Ticks) -> Self {
-        let usual = facts.raft.election_ticks_min;
-        let durable = if kept.number() == 0 { usual } else { kept };
+    /// Returns the timeouts at the start of the process. `manifest_timeout` is the election timeout from the manifest,
+    /// where 0 stands for the default.
+    pub(crate) fn new(facts: &NodeFacts, manifest_timeout: Ticks) -> Self {
+        let default_timeout = facts.raft.election_ticks_min;
+        let durable = if manifest_timeout.number() == 0 {
+            default_timeout
+        } else {
+            manifest_timeout
+        };
         let timeout = timeout_ticks(u64::from(durable.number()) * TICK_MS);
         let timeout = timeout.max(facts.election_timeout_min);
         Self {
-            order: TimingOrder {
+            order: TimingSettings {
                 change: 0,
                 timeout,
                 durable,
@@ -90,24 +94,24 @@ impl Timing {
                 sticky_ticks_max: timeout.min(durable),
                 ..with_timeout(facts.raft, timeout, heartbeat_for(timeout))
             }),
-            usual,
+            default_timeout,
             change_end: None,
         }
     }
 
     /// Returns the latest settings from shard 0.
-    pub(crate) const fn order(&self) -> TimingOrder {
+    pub(crate) const fn order(&self) -> TimingSettings {
         self.order
     }
 
     /// Returns the default election timeout, which applies if the cluster sets none.
-    pub(crate) const fn usual(&self) -> Ticks {
-        self.usual
+    pub(crate) const fn default_timeout(&self) -> Ticks {
+        self.default_timeout
     }
 
     /// Adopts new settings from shard 0, and starts a transition period if the timeout has changed. Returns the Raft
     /// options for the transition.
-    pub(crate) fn begin_change(&mut self, order: TimingOrder, tick: u64) -> Options {
+    pub(crate) fn begin_change(&mut self, order: TimingSettings, tick: u64) -> Options {
         if order.change != self.order.change {
             self.change_end = Some(tick + self.election_ticks().max(TIMEOUT_CHANGE_TICKS_MIN));
         }
@@ -151,8 +155,8 @@ impl Timing {
     /// Returns by how many ticks the election timeout exceeds the default. Timeouts for responses of other nodes are
     /// extended by this amount.
     pub(crate) fn extra_ticks(&self) -> u64 {
-        let usual = u64::from(self.usual.number());
-        self.election_ticks().saturating_sub(usual)
+        let default_timeout = u64::from(self.default_timeout.number());
+        self.election_ticks().saturating_sub(default_timeout)
     }
 
     /// Returns a timeout for responses of other nodes, extended by `extra_ticks`. `usual_ms` is its value with the
@@ -178,9 +182,9 @@ impl Timing {
     }
 
     /// Asserts that the time for which replicas promise not to vote is within their election timeout, both now and
-    /// after a restart. The leases of other nodes rely on that. `kept` is the election timeout in the manifest, if it
-    /// is known.
-    pub(crate) fn check_invariants(&self, kept: Option<Ticks>) {
+    /// after a restart. The leases of other nodes rely on that. `manifest_timeout` is the election timeout in the
+    /// manifest, if it is known.
+    pub(crate) fn check_invariants(&self, manifest_timeout: Option<Ticks>) {
         let (sticky, waited) = (
             self.options.sticky_ticks_max,
             self.options.election_ticks_min,
@@ -189,7 +193,13 @@ impl Timing {
             sticky <= waited,
             "replicas promise to wait {sticky:?}, but wait only {waited:?}"
         );
-        let at_start = kept.map(|it| if it.number() == 0 { self.usual } else { it });
+        let at_start = manifest_timeout.map(|it| {
+            if it.number() == 0 {
+                self.default_timeout
+            } else {
+                it
+            }
+        });
         assert!(
             at_start.is_none_or(|it| sticky <= it),
             "replicas promise to wait {sticky:?}, but a restart waits only {at_start:?}"

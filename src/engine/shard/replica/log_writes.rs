@@ -31,7 +31,7 @@ impl<S: Environment> ShardContext<S> {
         let (hold_ns_max, now_ns) = (self.hold_ns_max(), self.now_ns);
         let verdict = self
             .log
-            .ready()
+            .ready_batches()
             .map(|it| self.write_pacer.on_ready(it, hold_ns_max, now_ns));
         // Call `submit` even if no batch is ready, because the log may have a failure to report.
         match verdict.unwrap_or(WriteDecision::Write) {

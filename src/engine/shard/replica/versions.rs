@@ -109,7 +109,7 @@ impl Group {
 impl<S: Environment> ShardContext<S> {
     /// Returns whether the manifest's format allows these entries from a leader to be written to the log. If not,
     /// requests the format that they need.
-    pub(crate) fn knows_format_of(&mut self, records: &[RecordView<'_>]) -> bool {
+    pub(crate) fn request_format_for(&mut self, records: &[RecordView<'_>]) -> bool {
         // Under the first rules, a `Settings` entry contains only limits. Such an entry needs no newer format.
         let settings = records.iter().filter_map(|record| {
             let is_settings = record.kind() == RecordKind::Entry(EntryKind::Settings);

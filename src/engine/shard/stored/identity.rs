@@ -116,7 +116,7 @@ impl Description {
     }
 
     /// Creates the `Host` with which a replica begins. If the replica cannot apply the log from the first entry (see
-    /// `is_enough_for`), the host has no state, and waits for a checkpoint.
+    /// `can_replay_from_start`), the host has no state, and waits for a checkpoint.
     ///
     /// # Errors
     /// Fails if this binary cannot run the group's machine with these options or settings.
@@ -125,7 +125,7 @@ impl Description {
         registry: &Registry,
         created: &CreatedRecord,
     ) -> Result<Host, HostError> {
-        match self.is_enough_for(created.replica) {
+        match self.can_replay_from_start(created.replica) {
             true => self.host(registry, &created.machine),
             false => Ok(Host::without_state(&created.machine)),
         }
@@ -139,7 +139,7 @@ impl Description {
 
     /// Returns whether this description is enough for `replica` to apply the log from the first entry. It is not if the
     /// group is restored from a backup, or if a later member was given the description without its settings.
-    pub(crate) fn is_enough_for(&self, replica: ReplicaNumber) -> bool {
+    pub(crate) fn can_replay_from_start(&self, replica: ReplicaNumber) -> bool {
         self.seed().is_none() && (self.is_complete() || self.is_first_member(replica))
     }
 

@@ -321,7 +321,7 @@ fn read_base<D: Disk>(
             base.created.replica = own.replica;
             base.created.recovery_number = own.recovery_number;
         }
-        Ok(base.completed(created.as_ref()))
+        Ok(base.with_creation_settings(created.as_ref()))
     }
 }
 
@@ -348,7 +348,7 @@ impl BaseState {
 
     /// Adds the group's initial settings, which a checkpoint leaves out, if the log still has the creation record. A
     /// new member needs them if it is to apply the log from the first entry.
-    fn completed(self, created: Option<&CreatedRecord>) -> Self {
+    fn with_creation_settings(self, created: Option<&CreatedRecord>) -> Self {
         let description = created.and_then(|created| Description::decode(&created.description));
         match (created, description) {
             (Some(created), Some(description)) if created.replica == self.created.replica => Self {

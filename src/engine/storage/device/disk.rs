@@ -162,7 +162,7 @@ pub trait Disk: Clone + 'static {
     /// earlier have not ended.
     ///
     /// The default returns zero, which suits a disk that no other shard uses.
-    fn book(&self, _io_kind: BackgroundIo, _pause: Duration) -> Duration {
+    fn book_pause(&self, _io_kind: BackgroundIo, _pause: Duration) -> Duration {
         Duration::ZERO
     }
 
@@ -171,14 +171,14 @@ pub trait Disk: Clone + 'static {
     /// # Errors
     /// Fails if the shard is stopping, like [`Self::pause`].
     fn pace(&self, io_kind: BackgroundIo, pause: Duration) -> impl Future<Output = io::Result<()>> {
-        self.pause(pause + self.book(io_kind, pause))
+        self.pause(pause + self.book_pause(io_kind, pause))
     }
 
     /// Books a pause of background work, and sleeps until that pause begins. The caller then takes the pause itself.
     ///
     /// With many shards, the wait can be long. So `is_urgent` is checked at intervals of `pause`, and the wait ends
     /// early if it returns `true`. Nothing is booked if the work is urgent from the start.
-    fn wait_for_turn(
+    fn wait_for_booked_pause(
         &self,
         io_kind: BackgroundIo,
         pause: Duration,
@@ -188,7 +188,7 @@ pub trait Disk: Clone + 'static {
             let mut left = if is_urgent() || pause.is_zero() {
                 Duration::ZERO
             } else {
-                self.book(io_kind, pause)
+                self.book_pause(io_kind, pause)
             };
             while !left.is_zero() && !is_urgent() && self.pause(left.min(pause)).await.is_ok() {
                 left = left.saturating_sub(pause);

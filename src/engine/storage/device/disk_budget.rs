@@ -34,7 +34,7 @@ pub struct DiskBudget {
     mebibyte_ns: u64,
     operations: Timeline,
     bytes: Timeline,
-    cold: Timeline,
+    non_log_io: Timeline,
     background_io: Timeline,
     /// How far ahead of the clock the `bytes` timeline was booked when the last operation began.
     backlog_ns: AtomicU64,
@@ -122,7 +122,7 @@ impl DiskBudget {
             };
             let debt_ns = self.debt_ns(now_ns() + DISK_BURST_NS);
             let wait_ns = self
-                .cold
+                .non_log_io
                 .book(share_ns + debt_ns.min(2 * share_ns), now_ns());
             if wait_ns > 0 {
                 pause(Duration::from_nanos(wait_ns)).await;

@@ -46,7 +46,7 @@ pub(crate) struct TestDisk {
     pub(crate) refuses_removals: Rc<Cell<bool>>,
     /// The total duration of all pauses.
     pub(crate) paused: Rc<Cell<Duration>>,
-    /// A kind of background I/O for which `book` behaves as if 31 other shards were doing the same work.
+    /// A kind of background I/O for which `book_pause` behaves as if 31 other shards were doing the same work.
     pub(crate) shared: Rc<Cell<Option<BackgroundIo>>>,
     /// The number of pauses that were booked for the kind of I/O in `shared`.
     pub(crate) bookings: Rc<Cell<usize>>,
@@ -246,7 +246,7 @@ impl Disk for TestDisk {
         self.budget.clone()
     }
 
-    fn book(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
+    fn book_pause(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
         let is_shared = self.shared.get() == Some(io_kind);
         self.bookings.update(|count| count + usize::from(is_shared));
         31 * pause * u32::from(is_shared)

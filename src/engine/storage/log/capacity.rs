@@ -270,7 +270,7 @@ impl<D: Disk> Log<D> {
                 1 + bytes / self.options.batch_bytes_max
             };
         while self.pool.available() < needed {
-            if !self.memory.evict_oldest(self.commit.durable()) {
+            if !self.batch_cache.evict_oldest(self.commit.durable()) {
                 return false;
             }
         }

@@ -40,10 +40,10 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn next_to_scrub(&self, after_sequence: u64) -> Option<ScrubTarget> {
         let covered = self.commit.covered();
-        let is_full = |segment: &&super::Segment<D::File>| {
+        let is_scrubbable = |segment: &&super::Segment<D::File>| {
             !segment.live.is_held && segment.live.first_sequence <= covered
         };
-        let full = || self.segments.iter().filter(is_full);
+        let full = || self.segments.iter().filter(is_scrubbable);
         let mut behind = full().filter(|segment| segment.live.first_sequence > after_sequence);
         let segment = behind.next().or_else(|| full().next())?;
         Some(ScrubTarget {

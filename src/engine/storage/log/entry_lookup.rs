@@ -69,7 +69,7 @@ impl<D: Disk> Log<D> {
         if let Some(open) = self.open.as_ref().filter(holds) {
             return Some(BatchLender::open(&open.batch));
         }
-        let sealed = self.memory.lender(item.sequence);
+        let sealed = self.batch_cache.lender(item.sequence);
         sealed.or_else(|| {
             let full = self.full.iter().find(holds)?;
             Some(BatchLender::open(&full.batch))

@@ -80,7 +80,7 @@ impl<D: Disk> Log<D> {
         let batches = self.segment_bytes / self.options.batch_bytes_max as u64;
         let batches = usize::try_from(batches).unwrap_or(usize::MAX);
         let share = self.groups.len() * 2 / batches.max(1);
-        share.max(limits::HEADS_PER_BATCH)
+        share.max(limits::HEADS_PER_BATCH_MIN)
     }
 
     /// Checks whether every group has a head record in the current segment. If so, records the sequence of the batch

@@ -139,9 +139,10 @@ impl<D: Disk> ChunkReader<D> {
         if let (Ok(chunk), Some((hash, whole))) = (&read, &mut self.hashes) {
             hash.update(chunk);
             if self.left.is_empty() && hash.digest128().to_le_bytes() != *whole {
-                return Some(Err(
-                    EntryPicker::one(self.group, self.at, &span).misplaced(self.at)
-                ));
+                return Some(Err(EntryPicker::for_single_record(
+                    self.group, self.at, &span,
+                )
+                .misplaced(self.at)));
             }
         }
         Some(read)
@@ -155,7 +156,7 @@ async fn read_chunk<D: Disk>(
     span: &SegmentSpan<D::File>,
 ) -> Result<Vec<u8>, StorageError> {
     let (block, skipped) = span.read(disk).await?;
-    let picker = EntryPicker::one(group, at, span);
+    let picker = EntryPicker::for_single_record(group, at, span);
     let record = picker.parse(block.bytes(), skipped)?;
     let chunk = ChunkHeader::parse(&record);
     let chunk = chunk.filter(|(header, _)| {
@@ -332,7 +333,7 @@ impl<D: Disk> Log<D> {
             let at = Index::ZERO;
             let span = span.ok_or(StorageError::Absent { group, index: at })?;
             let (block, skipped) = span.read(&disk).await?;
-            let picker = EntryPicker::one(group, at, &span);
+            let picker = EntryPicker::for_single_record(group, at, &span);
             let record = picker.parse(block.bytes(), skipped)?;
             let created = CreatedRecord::parse(&record);
             created
@@ -403,7 +404,7 @@ impl EntryPicker {
 
     /// Creates a picker for the single record at the start of `span`, which belongs to the group's checkpoint at index
     /// `at`.
-    fn one<F>(group: GroupId, at: Index, span: &SegmentSpan<F>) -> Self {
+    fn for_single_record<F>(group: GroupId, at: Index, span: &SegmentSpan<F>) -> Self {
         Self {
             group,
             last: at,

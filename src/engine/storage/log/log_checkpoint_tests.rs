@@ -243,7 +243,7 @@ fn a_checkpoint_is_asked_for_when_entries_outweigh_those_that_are_there() {
         append(&mut log, OTHER, &[7; 9000]);
         settle(&mut log, &disk);
         disk.run_tasks();
-        asked = log.oldest_holders_for_checkpoint(|group| log.last(group).index);
+        asked = log.groups_to_checkpoint(|group| log.last(group).index);
         if !asked.is_empty() {
             break;
         }
@@ -273,7 +273,7 @@ fn entries_that_no_checkpoint_frees_ask_for_none() {
     for _ in 0..60 {
         append(&mut log, OTHER, b"a session is alive");
         settle(&mut log, &disk);
-        let asked = log.oldest_holders_for_checkpoint(|group| match group {
+        let asked = log.groups_to_checkpoint(|group| match group {
             GROUP => Index::ZERO,
             other => log.last(other).index,
         });
@@ -312,7 +312,7 @@ fn segments_of_a_large_checkpoint_are_held_by_right_and_what_is_between_them_goe
         }
         assert!(log.segments.len() <= with_chunks + 4, "{log:?}");
     }
-    assert!(log.checkpoint_segments() >= with_chunks - 1);
+    assert!(log.checkpoint_only_segment_count() >= with_chunks - 1);
     let last = |group| log.last(group).index;
     assert!(log.entry_holders(last).is_empty());
     assert!(!log.scattered_checkpoints(0).contains(&OTHER), "not small");
@@ -346,7 +346,7 @@ fn small_checkpoints_that_hold_a_segment_each_are_gathered_once() {
         disk.run_tasks();
     };
     tend(&mut log);
-    assert!(log.checkpoint_segments() > 5, "{log:?}");
+    assert!(log.checkpoint_only_segment_count() > 5, "{log:?}");
     let mut asked = 0;
     loop {
         let scattered = log.scattered_checkpoints(2);
@@ -359,7 +359,7 @@ fn small_checkpoints_that_hold_a_segment_each_are_gathered_once() {
         }
         tend(&mut log);
     }
-    assert!(log.checkpoint_segments() <= 2, "{log:?}");
+    assert!(log.checkpoint_only_segment_count() <= 2, "{log:?}");
     assert!(asked <= groups.len(), "{asked} checkpoints were asked for");
 }
 

@@ -346,7 +346,7 @@ fn an_unreadable_sector_in_an_empty_segment_does_not_fill_the_disk() {
     for _ in 0..300 {
         append(&mut log, GROUP, &[7; 9000]);
         settle(&mut log, &disk);
-        let asked = log.oldest_holders_for_checkpoint(|group| log.last(group).index);
+        let asked = log.groups_to_checkpoint(|group| log.last(group).index);
         for group in asked {
             let_go(&mut log, &disk, group);
         }
@@ -369,7 +369,7 @@ fn truncations_do_not_pile_up_behind_a_checkpoint_at_rest() {
         log.truncate(GROUP, last, write).unwrap();
         settle(&mut log, &disk);
         let_go(&mut log, &disk, GROUP);
-        let asked = log.oldest_holders_for_checkpoint(|group| log.last(group).index);
+        let asked = log.groups_to_checkpoint(|group| log.last(group).index);
         for group in asked {
             let_go(&mut log, &disk, group);
         }

@@ -99,7 +99,7 @@ fn begun(disk: &TestDisk, options: LogOptions, generation: u32) -> Log<TestDisk>
         segments: vec![live],
         spares,
         held: Vec::new(),
-        is_damaged: false,
+        has_unidentified_loss: false,
         groups: Vec::new(),
     };
     let log = Log::with_contents(disk.clone(), options, resume);

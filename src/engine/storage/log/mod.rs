@@ -158,7 +158,7 @@ pub struct Log<D: Disk> {
     pub(super) index_items: usize,
     pub(super) index_items_max: usize,
     pub(super) commit: GroupCommit,
-    pub(super) memory: BatchCache,
+    pub(super) batch_cache: BatchCache,
     /// The number of blocks of `pool` that are reserved for records which are appended without a prior call to
     /// [`Log::make_space`].
     pub(super) reserved_blocks: usize,
@@ -288,7 +288,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Describes the batches that wait to be written. Returns `None` if [`Self::submit`] would not start a write now.
-    pub(crate) fn ready(&self) -> Option<ReadyBatches> {
+    pub(crate) fn ready_batches(&self) -> Option<ReadyBatches> {
         let is_full = !self.full.is_empty();
         let is_ready = is_full || (self.open.is_some() && !self.waits_for_spare());
         let bytes = self
@@ -434,8 +434,8 @@ impl<D: Disk> Log<D> {
     /// Evicts the oldest durable batches from the cache until it holds at most `bytes_max` bytes, or no durable batch
     /// is left.
     fn evict_old_batches(&mut self, bytes_max: usize) {
-        while self.memory.cached_bytes() > bytes_max {
-            if !self.memory.evict_oldest(self.commit.durable()) {
+        while self.batch_cache.cached_bytes() > bytes_max {
+            if !self.batch_cache.evict_oldest(self.commit.durable()) {
                 return;
             }
         }

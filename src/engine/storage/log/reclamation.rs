@@ -155,7 +155,7 @@ impl<D: Disk> Log<D> {
     /// Returns the number of full segments that contain checkpoint records which are still needed, but no unreleased
     /// entries.
     #[must_use]
-    pub fn checkpoint_segments(&self) -> usize {
+    pub fn checkpoint_only_segment_count(&self) -> usize {
         self.checkpoint_only_segments().count()
     }
 
@@ -266,10 +266,7 @@ impl<D: Disk> Log<D> {
     /// While space is plentiful, entries may normally take several times as much space as the checkpoints before they
     /// trigger a new checkpoint. Otherwise large checkpoints would be rewritten again and again to free little space.
     #[must_use]
-    pub fn oldest_holders_for_checkpoint(
-        &self,
-        applied: impl Fn(GroupId) -> Index,
-    ) -> Vec<GroupId> {
+    pub fn groups_to_checkpoint(&self, applied: impl Fn(GroupId) -> Index) -> Vec<GroupId> {
         debug_assert_eq!(self.checkpoint_bytes, self.count_checkpoint_bytes());
         let is_idle_after_deletions = self
             .spares

@@ -118,7 +118,7 @@ impl<D: Disk> Log<D> {
             .min(block.space_bytes() - prefix.bytes());
         let sequence = self.next_sequence;
         self.next_sequence += 1;
-        let runs = self.memory.newest_runs();
+        let runs = self.batch_cache.newest_runs();
         let segment = self.segments.back().expect("a log writes to a segment");
         let offset = u32::try_from(self.tail_offset).expect("segments are at most 2 GiB");
         Ok(PendingBatch {
@@ -169,7 +169,7 @@ impl<D: Disk> Log<D> {
             return Ok(rest);
         }
         while self.pool.available() == 0 {
-            if !self.memory.evict_oldest(self.commit.durable()) {
+            if !self.batch_cache.evict_oldest(self.commit.durable()) {
                 return Err(StorageError::OutOfSpace);
             }
         }
@@ -248,7 +248,7 @@ impl<D: Disk> Log<D> {
         segment.live.last_hash = sealed.item.hash;
         let token = WriteToken(sequence);
         let file = segment.live.file.clone();
-        self.memory.push(&mut sealed);
+        self.batch_cache.push(&mut sealed);
         self.commit.on_submitted(kind, sealed.item, pending.waiting);
         self.disk
             .write_durable(&file, sealed.write_offset, sealed.write, token);

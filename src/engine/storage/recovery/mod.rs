@@ -170,7 +170,7 @@ async fn contents<D: Disk>(
         .any(|group| group.status != GroupStatus::Serves);
     // If the batches of a lost segment are unknown, the next recovery could mistake a freed segment for a lost one. The
     // log must then free segments oldest first.
-    let is_damaged = outcome.roles.has_unidentified_loss;
+    let has_unidentified_loss = outcome.roles.has_unidentified_loss;
     let segments = outcome
         .roles
         .open_used(&files, is_held, cancelling_segments)
@@ -188,7 +188,7 @@ async fn contents<D: Disk>(
         segments,
         held: outcome.roles.held,
         spares,
-        is_damaged,
+        has_unidentified_loss,
         groups,
     })
 }

@@ -50,7 +50,7 @@ pub(crate) async fn fill<D: Disk>(
     size_bytes: u64,
     pace: impl Fn() -> FillPace,
 ) -> io::Result<D::File> {
-    let (file, is_allocated) = reserve(disk, path, size_bytes).await?;
+    let (file, is_allocated) = allocate(disk, path, size_bytes).await?;
     let pace = || match pace() {
         FillPace::Stop if !is_allocated => FillPace::AtOnce,
         pace @ (FillPace::AtOnce | FillPace::After(_) | FillPace::Stop) => pace,
@@ -63,7 +63,7 @@ pub(crate) async fn fill<D: Disk>(
 /// a file system without `fallocate`, only writing allocates space.
 ///
 /// The file may disappear in a crash until it is synced.
-async fn reserve<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result<(D::File, bool)> {
+async fn allocate<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result<(D::File, bool)> {
     let folder = path.parent().unwrap_or(path);
     if disk.free_bytes(folder).await? < size_bytes {
         return Err(io::ErrorKind::StorageFull.into());
@@ -107,7 +107,7 @@ pub(crate) async fn write_zeros<D: Disk>(
             FillPace::AtOnce => {}
             FillPace::After(pause) => {
                 let is_urgent = || !matches!(pace(), FillPace::After(_));
-                disk.wait_for_turn(BackgroundIo::Filling, pause, is_urgent)
+                disk.wait_for_booked_pause(BackgroundIo::Filling, pause, is_urgent)
                     .await;
                 disk.pause(pause).await?;
             }
@@ -149,7 +149,7 @@ pub async fn format_log<D: Disk>(
     for number in (1..).take(1 + limits::RESERVE_SEGMENTS) {
         let path = segment_path(directory, number);
         let failed = |action, error| StorageError::io(action, &path, error);
-        let reserved = reserve(disk, &path, options.segment_bytes).await;
+        let reserved = allocate(disk, &path, options.segment_bytes).await;
         let (file, is_allocated) = reserved.map_err(|error| failed("reserve", error))?;
         let synced = match is_allocated {
             true => disk.sync(&file).await,

@@ -83,7 +83,7 @@ pub(super) enum SpareStep<F> {
     Unlist(SurplusSegment<F>),
     Shrink(SurplusSegment<F>),
     Fill(u32),
-    Sweep,
+    RemoveOrphan,
 }
 
 impl<F: Clone> SpareState<F> {
@@ -317,7 +317,7 @@ impl<F: Clone> SpareState<F> {
             return Some(SpareStep::Fill(free_number(taken.into_iter())));
         }
         let Some(unfilled) = self.unfilled() else {
-            return std::mem::take(&mut self.may_have_orphans).then_some(SpareStep::Sweep);
+            return std::mem::take(&mut self.may_have_orphans).then_some(SpareStep::RemoveOrphan);
         };
         let SpareSegment { name, file } = self.ready.remove(unfilled)?;
         let pin = Rc::new(());

@@ -144,7 +144,7 @@ impl<D: Disk> Spares<D> {
             SpareStep::List => self.write_manifest(manifest).await,
             SpareStep::Recycle(freed) => self.recycle(freed, manifest).await,
             SpareStep::Unlist(surplus) => self.unlist(surplus, manifest).await,
-            SpareStep::Sweep => self.sweep(manifest).await,
+            SpareStep::RemoveOrphan => self.sweep(manifest).await,
             SpareStep::Shrink(surplus) => {
                 self.shrink(surplus).await;
                 Ok(())
@@ -235,7 +235,7 @@ impl<D: Disk> Spares<D> {
         let pause = surplus::pause_of(self.pause, is_expedited);
         let is_urgent = || is_expedited || self.state.borrow().has_urgent_work();
         self.disk
-            .wait_for_turn(BackgroundIo::Removal, pause, is_urgent)
+            .wait_for_booked_pause(BackgroundIo::Removal, pause, is_urgent)
             .await;
         if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
             self.state.borrow_mut().surplus = Some(surplus);

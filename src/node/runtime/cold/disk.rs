@@ -40,7 +40,7 @@ pub struct RingDisk {
     io: Rc<ColdIo>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
     /// Paces background I/O across the shards of the node. `None` if the node has only one shard.
-    budgets: Option<Arc<BackgroundIoBudgets>>,
+    background_budgets: Option<Arc<BackgroundIoBudgets>>,
     /// The configured IOPS and bandwidth limits of the disk, if any.
     budget: Option<Arc<DiskBudget>>,
     /// Whether the log has started a durable write. Until then, there are no commands that other I/O could delay, so
@@ -53,14 +53,14 @@ impl RingDisk {
     /// Creates a disk whose cold operations are submitted through `io`.
     pub(crate) fn new(
         io: Rc<ColdIo>,
-        budgets: Option<Arc<BackgroundIoBudgets>>,
+        background_budgets: Option<Arc<BackgroundIoBudgets>>,
         budget: Option<Arc<DiskBudget>>,
         access: FileAccess,
     ) -> Self {
         Self {
             io,
             writes: Rc::default(),
-            budgets,
+            background_budgets,
             budget,
             has_written: Rc::default(),
             access,
@@ -274,7 +274,7 @@ impl Disk for RingDisk {
         self.budget.clone()
     }
 
-    fn book(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
+    fn book_pause(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
         // Removing a file transfers no bytes, so it is not booked against the disk's limits.
         if let Some(budget) = self
             .budget
@@ -287,7 +287,7 @@ impl Disk for RingDisk {
         }
         let book =
             |it: &BackgroundIoBudgets| it.book(io_kind, nanoseconds(pause), BootClock.now_ns());
-        Duration::from_nanos(self.budgets.as_deref().map_or(0, book))
+        Duration::from_nanos(self.background_budgets.as_deref().map_or(0, book))
     }
 
     fn spawn(&self, task: ColdTask) {

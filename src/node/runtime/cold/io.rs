@@ -61,7 +61,7 @@ enum WaitState {
 }
 
 impl WaitState {
-    fn is_under_way(&self) -> bool {
+    fn is_in_flight(&self) -> bool {
         match self {
             Self::Kernel(_) | Self::Job(_) | Self::Orphan => true,
             Self::Finished(_) | Self::Answered(_) | Self::Stopped => false,
@@ -194,7 +194,7 @@ impl ColdIo {
             .waiting
             .borrow()
             .find(key)
-            .is_some_and(WaitState::is_under_way)
+            .is_some_and(WaitState::is_in_flight)
         {
             self.settle(key, WaitState::Answered(answer));
         }

@@ -158,7 +158,7 @@ impl<C: Core + 'static> CoreLoop<C> {
             }
             // Ignore the shard's remaining work while draining. Entries that it has not applied are applied after a
             // restart.
-            let core = self.core.as_ref().filter(|_| self.is_armed());
+            let core = self.core.as_ref().filter(|_| self.should_rearm());
             let has_more =
                 self.parts.network.has_starved_receives() || core.is_some_and(Core::has_more);
             let is_quiet = !again && !ran && !has_more && !self.parts.io.has_ready();
@@ -344,7 +344,7 @@ impl<C: Core + 'static> CoreLoop<C> {
             Purpose::Wake => {
                 self.parts.mailbox.clear_wake_fd();
                 if let Some(watch) = completion.operation
-                    && self.is_armed()
+                    && self.should_rearm()
                 {
                     self.parts.ring.start(Purpose::Wake, watch);
                 }
@@ -356,7 +356,7 @@ impl<C: Core + 'static> CoreLoop<C> {
 
     /// Returns whether the tick timer and the watch on the mailbox should still be restarted when they end. That is the
     /// case until the core begins to drain.
-    fn is_armed(&self) -> bool {
+    fn should_rearm(&self) -> bool {
         !matches!(self.stage, Stage::Draining)
     }
 
@@ -383,7 +383,7 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     fn on_tick(&mut self, now_ns: u64) {
-        if !self.is_armed() {
+        if !self.should_rearm() {
             return;
         }
         self.arm_tick(now_ns);

@@ -19,15 +19,15 @@ use std::sync::{Arc, OnceLock};
 /// or dropped.
 #[derive(Clone)]
 pub(super) struct DriverChoice {
-    wanted: Driver,
+    configured: Driver,
     refusal: Arc<OnceLock<UringRefusal>>,
     trying: WaitGroup,
 }
 
 impl DriverChoice {
-    pub(super) fn new(wanted: Driver) -> Self {
+    pub(super) fn new(configured: Driver) -> Self {
         Self {
-            wanted,
+            configured,
             refusal: Arc::default(),
             trying: WaitGroup::new(),
         }
@@ -40,7 +40,7 @@ impl DriverChoice {
         sizes: ReceiveBufferSizes,
         files: &FileOptions,
     ) -> Result<(Ring, Option<String>), RuntimeError> {
-        let tried = (self.wanted != Driver::Epoll)
+        let tried = (self.configured != Driver::Epoll)
             .then(|| Ring::uring(sizes, files.directory_lock.as_deref()));
         let uring = tried.and_then(|it| it.map_err(|refusal| self.refusal.set(refusal)).ok());
         let epoll_because = self.wait()?;
@@ -56,7 +56,7 @@ impl DriverChoice {
     /// Fails if io_uring is required but unavailable.
     pub(super) fn wait(self) -> Result<Option<String>, RuntimeError> {
         self.trying.wait();
-        match (self.wanted, self.refusal.get().cloned()) {
+        match (self.configured, self.refusal.get().cloned()) {
             (Driver::Epoll, _) => Ok(Some("io.driver is epoll".to_owned())),
             (Driver::Uring, Some(refusal)) => Err(RuntimeError::NoIoUring { refusal }),
             (Driver::Auto | Driver::Uring, refusal) => Ok(refusal.map(|it| it.summary())),

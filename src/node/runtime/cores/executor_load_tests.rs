@@ -190,7 +190,7 @@ fn the_disks_of_all_cores_have_one_budget() {
     let executor = Executor::<Echo>::start(two_shards(), None, move |seams| {
         let wait = seams
             .disk
-            .book(BackgroundIo::Filling, Duration::from_hours(1));
+            .book_pause(BackgroundIo::Filling, Duration::from_hours(1));
         tell.send(wait > Duration::from_mins(30)).unwrap();
         std::future::ready(Err(RuntimeError::PortInUse {
             address: seams.address,

@@ -123,7 +123,7 @@ impl Epoll {
         }
         if let Operation::Cancel { operation: other } = *operation {
             let found = started.find(other);
-            if found.is_some_and(|it| self.forget(other, &it.operation)) {
+            if found.is_some_and(|it| self.remove_waiter(other, &it.operation)) {
                 self.outcomes
                     .push_back(Outcome::last(other, Err(Errno::CANCELED)));
             }
@@ -197,7 +197,7 @@ impl Epoll {
         let has_ended = outcome.is_last;
         self.outcomes.push_back(outcome);
         if has_ended {
-            self.forget(key, operation);
+            self.remove_waiter(key, operation);
         }
         has_ended
     }
@@ -233,7 +233,7 @@ impl Epoll {
     }
 
     /// Removes an operation from the waiters of its descriptor, or from the timers. Returns whether it was waiting.
-    fn forget(&mut self, key: Key, operation: &Operation) -> bool {
+    fn remove_waiter(&mut self, key: Key, operation: &Operation) -> bool {
         let Some((descriptor, _)) = awaited_event(operation) else {
             return self.pauses.remove(key);
         };

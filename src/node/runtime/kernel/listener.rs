@@ -133,7 +133,7 @@ pub(crate) fn shut_down(socket: &OwnedFd) {
 
 /// Makes closing the socket send a TCP reset. A client that only writes and never reads would not notice an orderly
 /// close, and would be stuck for minutes.
-pub(crate) fn end_by_reset(socket: &OwnedFd) {
+pub(crate) fn reset_on_close(socket: &OwnedFd) {
     let _ = sockopt::set_socket_linger(socket, Some(Duration::ZERO));
 }
 

@@ -330,7 +330,7 @@ fn a_large_send_goes_in_parts_while_its_socket_receives(kind: Kind) {
 
 fn a_reset_is_an_error_for_receive_and_send(kind: Kind) {
     let (mut ring, (socket, theirs)) = (kind.ring(), connection());
-    listener::end_by_reset(&theirs.into());
+    listener::reset_on_close(&theirs.into());
     assert_eq!(errno(&run(&mut ring, receive(&socket))), libc::ECONNRESET);
     let send = Operation::Send {
         socket,

@@ -40,7 +40,7 @@ impl Network {
 
     /// Returns whether the connection has a certificate that is not valid for the host in the cluster's address for
     /// `peer`.
-    pub(crate) fn is_of_other_host(&self, key: Key, peer: PeerId) -> bool {
+    pub(crate) fn has_certificate_of_other_host(&self, key: Key, peer: PeerId) -> bool {
         let both = self.certificate(key).zip(self.links.address_of(peer));
         both.is_some_and(|(certificate, wanted)| !certificate.is_for(&wanted.address))
     }

@@ -166,7 +166,7 @@ impl Network {
                 self.outgoing.borrow_mut().append(key, &answer.encode());
                 self.become_client(key, hello, context);
             }
-            Ok(RemoteKind::Peer(peer, _)) if self.is_of_other_host(key, peer) => {
+            Ok(RemoteKind::Peer(peer, _)) if self.has_certificate_of_other_host(key, peer) => {
                 self.log_credentials_refusal(key, AnyCode::WrongHost, context.now_ns);
                 let answer = answer.encode_with(Some(AnyCode::WrongHost));
                 // The other node may have moved to a new address, which its table of nodes would show.
@@ -338,7 +338,7 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         let me = context.core.identity();
-        let is_wrong_fallback = self.resolve_fallback_guess(key, peer, hello.protocol_max);
+        let is_wrong_fallback = self.take_wrong_fallback_guess(key, peer, hello.protocol_max);
         let Some(wanted) = self.links.address_of(peer) else {
             self.close(key, context);
             return;

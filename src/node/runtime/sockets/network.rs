@@ -297,7 +297,7 @@ impl Network {
             self.notices
                 .log(NoticeKind::TooMuchUnread, context.now_ns, &client);
             if let Some(connection) = self.connections.find(key) {
-                listener::end_by_reset(&connection.socket);
+                listener::reset_on_close(&connection.socket);
             }
             self.close(key, context);
         }

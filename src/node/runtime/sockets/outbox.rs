@@ -40,7 +40,7 @@ enum Recipient {
     /// A peer. The shard limits its backlog.
     Peer,
     /// No receiver, because the connection is closed.
-    Nobody,
+    Closed,
 }
 
 /// The outgoing bytes of one connection.
@@ -207,7 +207,7 @@ impl SendQueues {
 
     /// Discards the queued bytes of a closed connection. Bytes that are appended for it later are dropped too.
     pub(crate) fn discard_queued(&mut self, key: Key) {
-        self.set_recipient(key, Recipient::Nobody);
+        self.set_recipient(key, Recipient::Closed);
         if let Some(queue) = self.queues.find_mut(key) {
             queue.parts.clear();
             queue.queued_bytes = 0;
@@ -251,7 +251,7 @@ impl SendQueues {
         match queue.recipient {
             Recipient::Client => self.clients_bytes += bytes.len() as u64,
             Recipient::Peer => {}
-            Recipient::Nobody => return,
+            Recipient::Closed => return,
         }
         queue.start_backlog_timer(self.now_ns);
         queue.append(bytes, &mut self.spares_bytes);
@@ -400,7 +400,7 @@ fn mark_dirty(dirty: &mut DirtyQueues, queue: &mut Queue, key: Key) {
     queue.is_dirty = true;
     match queue.recipient {
         Recipient::Peer => dirty.peers.push_back(key),
-        Recipient::Client | Recipient::Nobody => dirty.others.push_back(key),
+        Recipient::Client | Recipient::Closed => dirty.others.push_back(key),
     }
 }
 

@@ -18,12 +18,12 @@ use crate::runtime::slots::Key;
 impl Network {
     /// Updates the accounting after a client's connection has received a piece of data, and enforces the memory limit.
     ///
-    /// `before` is the number of bytes that were buffered before the piece arrived. `if_same_frame` is `before` plus
-    /// the size of the piece. If that many bytes are buffered now, the piece only continued the same frame.
+    /// `before` is the number of bytes that were buffered before the piece arrived. `bytes_if_same_frame` is `before`
+    /// plus the size of the piece. If that many bytes are buffered now, the piece only continued the same frame.
     pub(crate) fn on_client_bytes<C: Core>(
         &mut self,
         key: Key,
-        if_same_frame: usize,
+        bytes_if_same_frame: usize,
         before: usize,
         context: &mut CoreContext<'_, C>,
     ) {
@@ -38,7 +38,7 @@ impl Network {
         }
         let partial = &mut connection.partial;
         partial.last_bytes_ns = context.now_ns;
-        if kept != if_same_frame || before == 0 {
+        if kept != bytes_if_same_frame || before == 0 {
             partial.since_ns = context.now_ns;
         }
         if !std::mem::replace(&mut partial.has_deadline, true) {

@@ -35,7 +35,7 @@ pub(super) struct Probes {
     peers: Vec<PeerAddress>,
     locations: NodeLocations,
     /// The addresses that need no more probes. Either this process has answered at its own address, an unexpected node
-    /// has answered at another address, or `must_leave_alone` applies.
+    /// has answered at another address, or `must_withhold_table` applies.
     settled: Vec<PeerAddress>,
     /// The time until which dialing real peers waits for the first probe. It is `None` until that probe is scheduled.
     peers_wait_until_ns: Option<u64>,
@@ -89,7 +89,7 @@ impl Probes {
     ///
     /// That is the case if any node was ever moved, and the given-up node runs an older binary (one without frame
     /// checksums). Such a binary believes any table, even one from a copy of a node.
-    pub(super) fn must_leave_alone(&self, probed: &PeerAddress, hello: &Hello) -> bool {
+    pub(super) fn must_withhold_table(&self, probed: &PeerAddress, hello: &Hello) -> bool {
         self.locations.given_up.contains(probed)
             && self.locations.has_moves
             && !Checksums::are_known_by(hello)

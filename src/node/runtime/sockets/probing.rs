@@ -46,7 +46,7 @@ impl Network {
                     "it has a copy of the data directory of node {node}, which runs at its own address, {address}"
                 ));
             }
-            (false, true) if self.probes.must_leave_alone(&probed, hello) => {
+            (false, true) if self.probes.must_withhold_table(&probed, hello) => {
                 self.probes.settle(probed)
             }
             (false, true) => {

@@ -170,7 +170,12 @@ impl Network {
     /// A peer that closes a TLS attempt without answering is guessed to be too old for TLS. But a port forwarder does
     /// the same while its node is down. The guess was wrong if the peer's version knows TLS, because such a peer would
     /// have declined explicitly.
-    pub(crate) fn resolve_fallback_guess(&mut self, key: Key, peer: PeerId, protocol: u16) -> bool {
+    pub(crate) fn take_wrong_fallback_guess(
+        &mut self,
+        key: Key,
+        peer: PeerId,
+        protocol: u16,
+    ) -> bool {
         let is_plain = self.tls(key).is_none();
         let was_guess = self
             .tls_context

@@ -46,7 +46,7 @@ pub(super) enum Constraint {
 
 /// The state and the load of one node.
 #[derive(Clone, Debug)]
-struct HostLoad {
+struct NodeLoad {
     node: NodeId,
     /// An id that is equal for all nodes of one zone. A node without a zone gets an id of its own.
     zone: usize,
@@ -57,7 +57,7 @@ struct HostLoad {
     replica_count: usize,
 }
 
-impl HostLoad {
+impl NodeLoad {
     fn shard_of(&self, group: GroupId) -> usize {
         group.number() as usize % self.shards.len()
     }
@@ -81,7 +81,7 @@ type PlacementCost = (usize, usize, usize);
 /// appears under that number.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
-    hosts: Vec<HostLoad>,
+    hosts: Vec<NodeLoad>,
     shard_groups_max: usize,
     rules: Rules,
     constraints: BTreeMap<(GroupId, NodeId), Constraint>,
@@ -101,7 +101,7 @@ impl Layout {
         rows.dedup_by_key(|row| row.node);
         let host = |(at, row): (usize, &&NodeRow)| {
             let is_same = |other: &&NodeRow| !row.zone.is_empty() && other.zone == row.zone;
-            HostLoad {
+            NodeLoad {
                 node: row.node,
                 zone: rows.iter().position(is_same).unwrap_or(at),
                 state: row.state,
@@ -137,7 +137,7 @@ impl Layout {
         self.hosts.binary_search_by_key(&node, |it| it.node).ok()
     }
 
-    fn host(&self, node: NodeId) -> Option<&HostLoad> {
+    fn host(&self, node: NodeId) -> Option<&NodeLoad> {
         self.hosts.get(self.position(node)?)
     }
 
@@ -185,7 +185,7 @@ impl Layout {
         self.constraints.get(&(group, node))
     }
 
-    fn has_slot(&self, host: &HostLoad, group: GroupId) -> bool {
+    fn has_slot(&self, host: &NodeLoad, group: GroupId) -> bool {
         host.load(group) < self.shard_groups_max
             && host.replica_count < GROUPS_PER_NODE_MAX
             && self.constraint(group, host.node).is_none()
@@ -247,7 +247,7 @@ impl Layout {
         &self,
         group: GroupId,
         others: &[NodeId],
-        may: impl Fn(&HostLoad) -> bool,
+        may: impl Fn(&NodeLoad) -> bool,
     ) -> Option<NodeId> {
         let zones = others.iter().filter_map(|node| self.host(*node));
         let zones: Vec<usize> = zones.map(|host| host.zone).collect();
@@ -277,7 +277,7 @@ impl Layout {
     pub(super) fn place(&mut self, group: GroupId, count: usize) -> Option<Vec<NodeId>> {
         let mut nodes = Vec::new();
         while nodes.len() < count {
-            let may = |host: &HostLoad| can_be_first_member(host) && !nodes.contains(&host.node);
+            let may = |host: &NodeLoad| can_be_first_member(host) && !nodes.contains(&host.node);
             let best = self.best(group, &nodes, may)?;
             nodes.push(best);
         }
@@ -381,10 +381,10 @@ impl Layout {
     }
 }
 
-fn is_ready(host: &HostLoad) -> bool {
+fn is_ready(host: &NodeLoad) -> bool {
     (host.state, host.liveness) == (NodeState::Active, Liveness::Live)
 }
 
-fn can_be_first_member(host: &HostLoad) -> bool {
+fn can_be_first_member(host: &NodeLoad) -> bool {
     matches!(host.state, NodeState::Active | NodeState::Draining)
 }

@@ -68,7 +68,7 @@ impl PlacementMirror {
         self.policies.preferred_leaders.get(&group).copied()
     }
 
-    pub(super) fn take_policies(&mut self, policies: Policies) {
+    pub(super) fn set_policies(&mut self, policies: Policies) {
         (self.policies, self.is_changed) = (policies, true);
     }
 
@@ -132,7 +132,12 @@ impl PlacementMirror {
     ///
     /// Returns `true` on the first read, and whenever anything other than the placements has changed, such as the
     /// nodes, the settings or the set of groups.
-    pub(super) fn take(&mut self, read: Revision, mut list: PlacementList, system: Actual) -> bool {
+    pub(super) fn update(
+        &mut self,
+        read: Revision,
+        mut list: PlacementList,
+        system: Actual,
+    ) -> bool {
         let placements = std::mem::take(&mut list.placements);
         let is_new = self.read.is_none() || self.list != list;
         if self.list.reshaped != list.reshaped {
@@ -203,12 +208,12 @@ impl PlacementDriver {
         }
         let (read, actual) = (group.applied_revision(), actual_of(group));
         if let Some(policies) = system.ask(&PoliciesRead(mirror.policies.changed))? {
-            mirror.take_policies(policies);
+            mirror.set_policies(policies);
         }
         let groups = mirror.edited.iter().copied().chain([GroupId::SYSTEM]);
         let mut query = PlacementsRead::of(groups.collect());
         query.reshaped = Some(mirror.read.as_ref().map(|_| mirror.list.reshaped));
-        if mirror.take(read, system.ask(&query)?, actual) {
+        if mirror.update(read, system.ask(&query)?, actual) {
             self.planned_tick = None;
         }
         Ok(())

@@ -87,7 +87,7 @@ struct PlacementDriver {
     liveness_by_node: BTreeMap<Incarnation, (u64, Liveness)>,
     steps: StepQueue,
     /// The edits that result from the groups' reports, and that wait for the next log entry.
-    noted: BTreeMap<GroupId, Vec<Edit>>,
+    pending_report_edits: BTreeMap<GroupId, Vec<Edit>>,
     /// The groups that have diverged in two forced recoveries, and for which the side with the lower ballot has sent a
     /// report. See `reports`.
     fork_probes: BTreeMap<GroupId, reports::ForkProbe>,
@@ -177,20 +177,21 @@ impl PlacementDriver {
         }
         self.activate_joined(system)?;
         let is_changed = self.mirror.is_changed() || self.steps.is_changed();
-        let is_idle = self.steps.is_idle() && self.noted.is_empty();
+        let is_idle = self.steps.is_idle() && self.pending_report_edits.is_empty();
         let is_due = |planned| is_changed && (is_idle || tick >= planned + PLAN_TICKS);
         let mut edits = Vec::new();
         if self.planned_tick.is_none_or(is_due) {
             edits = self.plan(system.context, offers);
             self.hand_out_steps(system.context);
         }
-        let noted = std::mem::take(&mut self.noted).into_iter();
-        let noted = noted.flat_map(|(group, edits)| edits.into_iter().map(move |it| (group, it)));
+        let pending_report_edits = std::mem::take(&mut self.pending_report_edits).into_iter();
+        let pending_report_edits = pending_report_edits
+            .flat_map(|(group, edits)| edits.into_iter().map(move |it| (group, it)));
         let has_plan = !edits.is_empty();
         let is_growth = edits
             .iter()
             .any(|(group, edit)| growth::raises_count(&self.mirror, *group, edit));
-        let written = self.write_edits(system, noted.chain(edits).collect());
+        let written = self.write_edits(system, pending_report_edits.chain(edits).collect());
         if is_growth {
             // Hold back requests until the higher numbers of replicas are applied, so that no leave is checked against
             // the old numbers. See `plan_growth`.
@@ -228,7 +229,7 @@ impl PlacementDriver {
         // the report triggers the next plan.
         let edits = needs
             .into_iter()
-            .filter(|(id, _)| !self.noted.contains_key(id));
+            .filter(|(id, _)| !self.pending_report_edits.contains_key(id));
         edits.map(|(id, it)| (id, Edit::Want(it))).collect()
     }
 

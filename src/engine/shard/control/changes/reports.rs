@@ -153,7 +153,7 @@ impl Changes {
         if edits.is_empty() {
             return !is_early;
         }
-        driver.note(group, edits);
+        driver.queue_edits(group, edits);
         false
     }
 
@@ -182,7 +182,7 @@ impl Changes {
 impl PlacementDriver {
     /// Queues a group's edits for the next log entry. Edits for a newer configuration of the group replace those that
     /// are already queued.
-    fn note(&mut self, group: GroupId, edits: Vec<Edit>) {
+    fn queue_edits(&mut self, group: GroupId, edits: Vec<Edit>) {
         let worth = |edits: &[Edit]| {
             let rank = match edits.first() {
                 Some(Edit::Note(actual)) => Some(actual.rank()),
@@ -190,7 +190,7 @@ impl PlacementDriver {
             };
             (rank, edits.len())
         };
-        let known = self.noted.entry(group).or_default();
+        let known = self.pending_report_edits.entry(group).or_default();
         if worth(&edits) >= worth(known) {
             *known = edits;
         }

@@ -98,8 +98,8 @@ impl Sample {
         let (mut mirror, mut list) = (PlacementMirror::default(), PlacementList::default());
         (list.rows, list.placements) = (self.rows.clone(), self.placements.clone());
         let read = Revision::new(self.history.clone(), Index::new(9));
-        mirror.take(read, list, self.placements[0].actual.clone());
-        mirror.take_policies(self.policies.clone());
+        mirror.update(read, list, self.placements[0].actual.clone());
+        mirror.set_policies(self.policies.clone());
         let liveness = |node| self.silent.get(&node).copied().unwrap_or(Liveness::Live);
         let layout = Layout::new(
             &mirror,

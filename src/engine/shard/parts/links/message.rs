@@ -10,7 +10,7 @@ use crate::shard::parts::links::address::ConnectionId;
 use crate::shard::parts::links::gather_query::{GatherPart, GatherQuery};
 use crate::shard::parts::links::principal::Origin;
 use crate::shard::parts::node_states::NodeStates;
-use crate::shard::parts::timing::TimingOrder;
+use crate::shard::parts::timing::TimingSettings;
 use crate::shard::parts::versions::Versions;
 use crate::shard::stored::NewReplica;
 use crate::storage::node_manifest::NodeManifest;
@@ -90,7 +90,7 @@ pub(crate) enum SiblingPayload {
     /// To shard 0: the audit record of an operator's command.
     Audit(Box<AuditRecord>),
     /// From shard 0: the node's election timeout, and whether its leaders use leases.
-    Timing(TimingOrder),
+    Timing(TimingSettings),
     /// To shard 0: the sender has completed the change of the election timeout that has this number.
     TimingChanged(u64),
     /// To shard 0: the sender cannot write a log record until the manifest has this format version.

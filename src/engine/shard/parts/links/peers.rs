@@ -8,7 +8,7 @@
 //! Idle groups become *quiescent*, and send no Raft heartbeats. They rely on the *shard heartbeat* instead, which a
 //! shard sends to each peer for all groups together.
 
-use crate::limits::{FOLLOWER_WINDOW_BYTES, PEER_BACKLOG_BYTES_MAX};
+use crate::limits::{PEER_APPEND_BACKLOG_BYTES_MAX, PEER_BACKLOG_BYTES_MAX};
 use crate::shard::parts::links::address::{PeerAddress, PeerId};
 use crate::shard::parts::links::outbox::Outbox;
 use crate::storage::{CachedEntries, LoadedEntries};
@@ -427,7 +427,7 @@ impl Peers {
     }
 
     /// Returns the route for an append to `node`. Returns `None` if the peer is not connected, or if its send queue has
-    /// reached `FOLLOWER_WINDOW_BYTES`. The entries must then wait.
+    /// reached `PEER_APPEND_BACKLOG_BYTES_MAX`. The entries must then wait.
     pub(crate) fn route(
         &self,
         node: NodeId,
@@ -436,7 +436,7 @@ impl Peers {
     ) -> Option<Route> {
         let peer = self.peer_of(node, envelope.group);
         let is_open = self.link(peer).is_some()
-            && outbox.peer_backlog_bytes(peer) < FOLLOWER_WINDOW_BYTES as u64;
+            && outbox.peer_backlog_bytes(peer) < PEER_APPEND_BACKLOG_BYTES_MAX as u64;
         is_open.then_some(Route { peer, envelope })
     }
 
@@ -572,7 +572,7 @@ mod tests {
         let mut outbox = Stuck::default();
         peers.on_up(PEER, 0);
         assert!(peers.route(NODE, envelope, &outbox).is_some());
-        outbox.backlog_bytes = FOLLOWER_WINDOW_BYTES as u64;
+        outbox.backlog_bytes = PEER_APPEND_BACKLOG_BYTES_MAX as u64;
         assert!(peers.route(NODE, envelope, &outbox).is_none());
         let question = Message::ReadIndex(ReadIndex {
             term: Term::new(1),

@@ -34,7 +34,7 @@ struct AppendedRequest {
 pub(crate) struct Waiters {
     appended: VecDeque<AppendedRequest>,
     appended_bytes: usize,
-    attached: BTreeMap<CommandId, Vec<(Requester, CommandDigest)>>,
+    retries: BTreeMap<CommandId, Vec<(Requester, CommandDigest)>>,
     attached_count: usize,
 }
 
@@ -46,7 +46,7 @@ impl Waiters {
 
     /// Returns the session of each command that has attached retries.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = SessionId> {
-        self.attached.keys().map(|(session, _)| *session)
+        self.retries.keys().map(|(session, _)| *session)
     }
 
     /// Returns the total payload size of the appended entries that requests wait for.
@@ -92,8 +92,8 @@ impl Waiters {
     }
 
     /// Attaches a retry to a command that is in flight.
-    pub(crate) fn attach(&mut self, id: CommandId, requester: Requester, digest: CommandDigest) {
-        self.attached
+    pub(crate) fn add_retry(&mut self, id: CommandId, requester: Requester, digest: CommandDigest) {
+        self.retries
             .entry(id)
             .or_default()
             .push((requester, digest));
@@ -124,10 +124,10 @@ impl Waiters {
 
     /// Removes and returns the retries that are attached to this command.
     pub(crate) fn take_attached(&mut self, id: CommandId) -> Vec<(Requester, CommandDigest)> {
-        if self.attached.is_empty() {
+        if self.retries.is_empty() {
             return Vec::new();
         }
-        let taken = self.attached.remove(&id).unwrap_or_default();
+        let taken = self.retries.remove(&id).unwrap_or_default();
         self.attached_count -= taken.len();
         taken
     }
@@ -136,7 +136,7 @@ impl Waiters {
     pub(crate) fn take_attached_of(&mut self, session: SessionId) -> Vec<Requester> {
         let (first, last) = (SequenceNumber::new(0), SequenceNumber::new(u64::MAX));
         let of_session = (session, first)..=(session, last);
-        let taken = self.attached.extract_if(of_session, |_, _| true);
+        let taken = self.retries.extract_if(of_session, |_, _| true);
         let taken: Vec<Requester> = taken
             .flat_map(|(_, waiting)| waiting)
             .map(|(to, _)| to)
@@ -153,8 +153,8 @@ impl Waiters {
             .map(|appended| appended.requester)
             .collect();
         self.appended_bytes = 0;
-        for (_, attached) in std::mem::take(&mut self.attached) {
-            all.extend(attached.into_iter().map(|(to, _)| to));
+        for (_, retries) in std::mem::take(&mut self.retries) {
+            all.extend(retries.into_iter().map(|(to, _)| to));
         }
         self.attached_count = 0;
         all
@@ -215,10 +215,10 @@ mod tests {
     fn whoever_waits_for_a_session_is_taken_and_nobody_else() {
         let mut waiters = Waiters::default();
         let id = |session, sequence| (SessionId::new(session), SequenceNumber::new(sequence));
-        waiters.attach(id(8, 3), requester(1), CommandDigest::UNKNOWN);
-        waiters.attach(id(9, 3), requester(2), CommandDigest::UNKNOWN);
-        waiters.attach(id(9, 7), requester(3), CommandDigest::UNKNOWN);
-        waiters.attach(id(10, 1), requester(4), CommandDigest::UNKNOWN);
+        waiters.add_retry(id(8, 3), requester(1), CommandDigest::UNKNOWN);
+        waiters.add_retry(id(9, 3), requester(2), CommandDigest::UNKNOWN);
+        waiters.add_retry(id(9, 7), requester(3), CommandDigest::UNKNOWN);
+        waiters.add_retry(id(10, 1), requester(4), CommandDigest::UNKNOWN);
         let taken = waiters.take_attached_of(SessionId::new(9));
         assert_eq!(taken, [requester(2), requester(3)]);
         assert_eq!(waiters.count(), 2);
@@ -228,8 +228,8 @@ mod tests {
     fn everybody_attached_to_a_command_is_answered_with_it() {
         let mut waiters = Waiters::default();
         let id = (SessionId::new(9), SequenceNumber::new(3));
-        waiters.attach(id, requester(1), CommandDigest::UNKNOWN);
-        waiters.attach(id, requester(2), CommandDigest::UNKNOWN);
+        waiters.add_retry(id, requester(1), CommandDigest::UNKNOWN);
+        waiters.add_retry(id, requester(2), CommandDigest::UNKNOWN);
         assert_eq!(
             waiters.take_attached(id),
             [requester(1), requester(2)].map(|to| (to, CommandDigest::UNKNOWN))

@@ -143,7 +143,7 @@ impl OtherHistories {
 
     /// Returns whether the local replica is retained because it may have entries that another history of its group
     /// lacks.
-    pub(crate) fn is_kept_for_its_entries<S: Environment>(
+    pub(crate) fn is_retained_after_conflict<S: Environment>(
         &self,
         groups: &Groups,
         context: &ShardContext<S>,

@@ -28,7 +28,8 @@ pub(super) fn survivor_of<S: Environment>(
         None => survivor_of_damaged(replicas.context, replicas.repairs, id)?,
     };
     survivor.is_taking_over |= take_overs.pending_take_over(id).is_some();
-    survivor.is_aside |= histories.is_kept_for_its_entries(replicas.groups, replicas.context, id);
+    survivor.is_aside |=
+        histories.is_retained_after_conflict(replicas.groups, replicas.context, id);
     Some(survivor)
 }
 

@@ -367,6 +367,6 @@ pub(crate) fn on_catch_ups_due<S: Environment>(groups: &mut Groups, context: &mu
     {
         resume_catch_up(groups, context, catch_up);
     }
-    let pause = context.pacer.pause(now_ns);
-    context.begin_pause(pause);
+    let pause = context.pacer.timer_to_set(now_ns);
+    context.set_timer(pause);
 }

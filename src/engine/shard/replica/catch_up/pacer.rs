@@ -178,10 +178,10 @@ impl CatchUpPacer {
     /// `None` if a timer is already set.
     pub(crate) fn wait(&mut self, now_ns: u64, catch_up: CatchUpId) -> Option<Duration> {
         self.waiting.push_back(catch_up);
-        self.pause(now_ns)
+        self.timer_to_set(now_ns)
     }
 
-    pub(crate) fn pause(&mut self, now_ns: u64) -> Option<Duration> {
+    pub(crate) fn timer_to_set(&mut self, now_ns: u64) -> Option<Duration> {
         let is_begun = !self.is_timer_set && !self.waiting.is_empty();
         self.is_timer_set |= is_begun;
         is_begun.then(|| Duration::from_nanos(self.due_ns.saturating_sub(now_ns)))
@@ -206,11 +206,12 @@ impl<S: Environment> ShardContext<S> {
     /// long, unless limits are configured for the disk, which then determine its length. Returns the time until the
     /// pause ends.
     pub(crate) fn book_pause_ns(&self, io_kind: BackgroundIo, bytes: usize, usual_ns: u64) -> u64 {
-        let pause = self
+        let timer_to_set = self
             .log
             .disk()
             .background_io_pause(bytes, Duration::from_nanos(usual_ns));
-        let pause_ns = u64::try_from(pause.as_nanos()).expect("a pause takes seconds at most");
+        let pause_ns =
+            u64::try_from(timer_to_set.as_nanos()).expect("a pause takes seconds at most");
         pause_ns + self.book_ns(io_kind, pause_ns)
     }
 
@@ -219,19 +220,19 @@ impl<S: Environment> ShardContext<S> {
         let wait = self
             .log
             .disk()
-            .book(io_kind, Duration::from_nanos(pause_ns));
+            .book_pause(io_kind, Duration::from_nanos(pause_ns));
         u64::try_from(wait.as_nanos()).expect("each shard has booked only a few pauses")
     }
 
     /// Queues a catch-up until its time slot is due, and sets the pacer's timer if necessary.
     pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
-        let pause = self.pacer.wait(self.now_ns, catch_up);
-        self.begin_pause(pause);
+        let timer_to_set = self.pacer.wait(self.now_ns, catch_up);
+        self.set_timer(timer_to_set);
     }
 
-    pub(super) fn begin_pause(&mut self, pause: Option<Duration>) {
-        if let Some(pause) = pause {
-            self.wake_after(pause, ColdResult::CatchUpsDue);
+    pub(super) fn set_timer(&mut self, timer_to_set: Option<Duration>) {
+        if let Some(timer_to_set) = timer_to_set {
+            self.wake_after(timer_to_set, ColdResult::CatchUpsDue);
         }
     }
 }
@@ -300,8 +301,8 @@ mod tests {
             to: ReplicaNumber::new(2),
             term: Term::new(1),
         };
-        let pause = pace.wait(CATCH_UP_BURST_NS, catch_up);
-        assert_eq!(pause, Some(Duration::from_nanos(22_768_000)));
+        let timer_to_set = pace.wait(CATCH_UP_BURST_NS, catch_up);
+        assert_eq!(timer_to_set, Some(Duration::from_nanos(22_768_000)));
         assert_eq!(pace.wait(CATCH_UP_BURST_NS, catch_up), None);
     }
 

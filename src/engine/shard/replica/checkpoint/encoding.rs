@@ -340,7 +340,7 @@ async fn deliver_pieces<D: Disk>(
         if is_over {
             return Ok(());
         }
-        disk.wait_for_turn(BackgroundIo::Checkpoint, pause, || flow.is_urgent.get())
+        disk.wait_for_booked_pause(BackgroundIo::Checkpoint, pause, || flow.is_urgent.get())
             .await;
         disk.pause(pause).await?;
     }

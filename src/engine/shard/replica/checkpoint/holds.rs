@@ -181,7 +181,10 @@ impl Group {
     /// Returns whether the leader must postpone its own checkpoints for a backup. Otherwise, among many busy groups,
     /// some group would always be writing a checkpoint, and the groups would never all be ready to hold. Checkpoints
     /// are not postponed if disk space is short.
-    pub(super) fn is_quiet_for_backup<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+    pub(super) fn postpones_checkpoints_for_backup<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> bool {
         let until_ns = self.leader_state().map(|it| it.hold.end_ns());
         until_ns > Some(context.now_ns) && context.log.space_level() == SpaceLevel::Free
     }

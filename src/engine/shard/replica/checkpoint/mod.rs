@@ -74,7 +74,7 @@ pub(crate) use pins::{Pins, end_pins};
 pub(crate) use reading::on_read_for_backup;
 pub(crate) use release::mark_segment_holders;
 pub use replay::{Replay, StoredReplica};
-pub(crate) use sending::waits_for_stream;
+pub(crate) use sending::lacks_replicating_quorum;
 
 /// One replica's newest checkpoint, and the checkpoint that it is writing or receiving.
 #[derive(Default)]
@@ -96,7 +96,7 @@ pub(crate) struct Checkpoints {
     is_versioned: bool,
     /// Whether a checkpoint is wanted although none is due, usually because this group prevents the log from freeing a
     /// segment. The next run of the housekeeping task clears the flag.
-    holds_space: bool,
+    is_checkpoint_requested: bool,
     /// The time since which a checkpoint has been postponed because the machine has overdue timers.
     delayed_since_ns: Option<u64>,
     /// The checkpoint that this replica is receiving.
@@ -176,7 +176,7 @@ pub(crate) struct CheckpointWorkers {
 impl Task for Checkpoints {
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         group.is_writing_checkpoint()
-            || group.holds_covered_entries()
+            || group.has_entries_below_checkpoint()
             || group.replica.wants_checkpoint()
             || group.needs_versioned_checkpoint()
             || group.checkpoints.incoming.is_some()
@@ -193,22 +193,23 @@ impl Task for Checkpoints {
         group.run_incoming(context);
         group.release_entries(context);
         group.continue_checkpoint(context);
-        let holds_space =
-            std::mem::take(&mut group.checkpoints.holds_space) && !group.delay_checkpoint(context);
-        if holds_space {
+        let is_checkpoint_requested =
+            std::mem::take(&mut group.checkpoints.is_checkpoint_requested)
+                && !group.delay_checkpoint(context);
+        if is_checkpoint_requested {
             group.force_local_checkpoint(context);
         }
-        if !group.is_quiet_for_backup(context) {
+        if !group.postpones_checkpoints_for_backup(context) {
             let take_request =
                 |leader: Leader<'_>| std::mem::take(&mut leader.state.streams.is_checkpoint_wanted);
             let is_requested = group.as_leader().is_some_and(take_request);
-            if group.wants_checkpoint(holds_space || is_requested)
+            if group.wants_checkpoint(is_checkpoint_requested || is_requested)
                 && let Some(mut leader) = group.as_leader()
             {
                 leader.propose_checkpoint(context);
             }
         }
-        group.ask_for_checkpoint(holds_space || group.needs_versioned_checkpoint());
+        group.ask_for_checkpoint(is_checkpoint_requested || group.needs_versioned_checkpoint());
     }
 }
 
@@ -277,8 +278,8 @@ impl Group {
     }
 
     /// Schedules the group's housekeeping task, which then proposes a checkpoint or asks the leader for one.
-    pub(crate) fn want_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        self.checkpoints.holds_space = true;
+    pub(crate) fn request_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        self.checkpoints.is_checkpoint_requested = true;
         context.housekeeping.add(self.id());
     }
 

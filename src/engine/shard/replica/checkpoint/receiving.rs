@@ -74,7 +74,7 @@ impl Group {
     /// that it was created with. Such a replica needs a checkpoint.
     fn awaits_state(&self) -> bool {
         let own = self.replica.number();
-        let has_all = self.identity.description().is_enough_for(own);
+        let has_all = self.identity.description().can_replay_from_start(own);
         self.machine.host.applied_index() == Index::ZERO && !has_all
     }
 

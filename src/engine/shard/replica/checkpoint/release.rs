@@ -32,7 +32,7 @@ pub(super) enum Lag {
 
 impl Group {
     /// Returns whether the log still holds entries at or below the index of the newest checkpoint.
-    pub(super) fn holds_covered_entries(&self) -> bool {
+    pub(super) fn has_entries_below_checkpoint(&self) -> bool {
         self.checkpoints.newest > self.replica.log_floor().index
     }
 
@@ -90,10 +90,10 @@ pub(crate) fn mark_segment_holders<S: Environment>(
 ) -> Vec<GroupId> {
     let mut holders = segment_holders(groups, context, space, has_tombstone);
     holders.extend(cleaning::groups_with_garbage(groups, context));
-    holders.extend(headroom.early_holders(groups, &context.log));
+    holders.extend(headroom.groups_for_early_checkpoint(groups, &context.log));
     for id in &holders {
         if let Some(group) = groups.get_mut(id) {
-            group.checkpoints.holds_space = true;
+            group.checkpoints.is_checkpoint_requested = true;
         }
     }
     holders
@@ -114,7 +114,7 @@ fn segment_holders<S: Environment>(
         true => log.entry_bytes(),
         false => log.bytes_left_with_reserve(),
     };
-    log.oldest_holders_for_checkpoint(|id| match groups.get(&id) {
+    log.groups_to_checkpoint(|id| match groups.get(&id) {
         Some(group)
             if group.can_take_checkpoint(match log.uses_damaged_segment(id) {
                 true => log.bytes_left_with_reserve(),

@@ -278,7 +278,7 @@ impl Leader<'_> {
         // long, and also if commits are waiting for a stream.
         let is_urgent = context.log.space_level() > SpaceLevel::Free
             || self.lag(context) > Lag::Usual
-            || waits_for_stream(&self.replica);
+            || lacks_replicating_quorum(&self.replica);
         let Some(stream) = self.stream_to(to).filter(|_| is_reached) else {
             return;
         };
@@ -344,7 +344,7 @@ impl Leader<'_> {
 /// Returns whether this replica is the leader, and the voters that can acknowledge entries are not a majority. Voters
 /// that need a checkpoint, are silent, or are fenced (excluded from quorums after a data loss) do not count. Nothing
 /// can be committed in this situation, so a stream to a voter is urgent.
-pub(crate) fn waits_for_stream(replica: &Replica) -> bool {
+pub(crate) fn lacks_replicating_quorum(replica: &Replica) -> bool {
     let takes_entries = |voter: &&Member| {
         let progress = replica.progress().find(|it| it.number == voter.number);
         // The leader has no progress record for itself, so `None` stands for the leader.

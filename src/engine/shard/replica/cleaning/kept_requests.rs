@@ -6,7 +6,7 @@
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, KEPT_REQUESTS_WAITING_MAX, LAG_SEGMENTS_MIN};
 use crate::shard::parts::{Environment, PeerId};
-use crate::shard::replica::checkpoint::waits_for_stream;
+use crate::shard::replica::checkpoint::lacks_replicating_quorum;
 use crate::shard::replica::cleaning::StepTiming;
 use crate::shard::replica::cold::CleaningResult;
 use crate::shard::replica::{Group, Groups, ShardContext};
@@ -113,7 +113,7 @@ pub(super) fn step_kept_requests<S: Environment>(
         // the state.
         let is_urgent = log.space_level() > SpaceLevel::Free
             || log.segments_for_members(group) > LAG_SEGMENTS_MIN
-            || waits_for_stream(&holder.replica);
+            || lacks_replicating_quorum(&holder.replica);
         context.pacer.on_durable(log.durable(), now_ns);
         let is_paced = !is_urgent && !context.pacer.is_idle(now_ns);
         if is_paced && !context.pacer.try_take(now_ns) {

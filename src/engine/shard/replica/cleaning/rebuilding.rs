@@ -113,7 +113,7 @@ impl Group {
                 report_ns: 0,
             })
         });
-        self.suspend_applying(self.is_rebuilding());
+        self.set_rebuilding(self.is_rebuilding());
         if self.is_rebuilding() {
             self.replica.set_applies(ApplyStatus::Stopped);
             context.queue_cleaning(self.id());
@@ -187,7 +187,7 @@ impl Group {
             return next;
         }
         self.kept.missing = MissingKept::default();
-        self.suspend_applying(false);
+        self.set_rebuilding(false);
         self.resume_log_time(context);
         if self.machine.state.is_running() {
             self.replica.set_applies(ApplyStatus::Running);

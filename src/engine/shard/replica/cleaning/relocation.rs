@@ -113,7 +113,9 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
     if since_ns >= RELOCATION_CHECKPOINT_PAUSE_NS {
         let may_save = |(id, bytes): &(GroupId, u64)| {
             let group = groups.get(id);
-            group.is_some_and(|it| it.unswept_bytes().min(*bytes) > it.checkpoints.bytes())
+            group.is_some_and(|it| {
+                it.released_since_checkpoint_bytes().min(*bytes) > it.checkpoints.bytes()
+            })
         };
         let keepers = log.kept_bytes_by_group(source.name).filter(may_save);
         relocator.awaited_groups = keepers.map(|(id, _)| id).collect();

@@ -202,7 +202,7 @@ impl Group {
 
     /// Returns the bytes that the machine has released since the newest checkpoint. They cannot be reclaimed before the
     /// next checkpoint.
-    pub(super) fn unswept_bytes(&self) -> u64 {
+    pub(super) fn released_since_checkpoint_bytes(&self) -> u64 {
         let released = self.machine.host.released_bytes();
         released.saturating_sub(self.kept.sweeps.released_bytes)
     }
@@ -231,7 +231,7 @@ pub(crate) fn groups_with_garbage<S: Environment>(
         let group = groups.get(id).filter(|it| !it.is_writing_checkpoint());
         let group = group.filter(|it| it.can_take_checkpoint(log.bytes_left_with_reserve()));
         group.is_some_and(|group| {
-            let bytes = group.unswept_bytes();
+            let bytes = group.released_since_checkpoint_bytes();
             let cost = group.checkpoints.bytes() * CHECKPOINT_TRIGGER_FACTOR;
             (group.is_leading() && bytes > log.segment_bytes().max(cost))
                 || (group.is_leading() && group.has_released_a_version())

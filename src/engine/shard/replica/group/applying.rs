@@ -33,7 +33,7 @@ pub(super) enum LoadState {
     Idle,
     /// Committed entries are being read from disk, or the read waits for a read slot. Applying continues when they
     /// arrive.
-    UnderWay,
+    Loading,
     /// Applying is paused until the node has free memory again.
     Paused,
     /// The machine was restored from a checkpoint, and must first get back its *kept entries*: the log entries that it
@@ -136,7 +136,7 @@ impl Group {
         first: Index,
         last: Index,
     ) {
-        self.load_state = LoadState::UnderWay;
+        self.load_state = LoadState::Loading;
         if !context.loads.try_begin() {
             context.loads.wait(self.id());
             return;

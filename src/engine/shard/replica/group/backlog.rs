@@ -49,7 +49,7 @@ impl Group {
     pub(super) fn is_applying_backlog(&self) -> bool {
         self.machine.backlog != Backlog::None
             && self.machine.state.is_running()
-            && matches!(self.load_state, LoadState::Idle | LoadState::UnderWay)
+            && matches!(self.load_state, LoadState::Idle | LoadState::Loading)
             && self.machine.host.applied_index() < self.replica.commit_index()
     }
 

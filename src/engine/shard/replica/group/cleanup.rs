@@ -66,6 +66,6 @@ impl Leader<'_> {
     ) -> bool {
         let has_space = self.has_space_for_commands(context);
         context.log.space_level() < SpaceLevel::Hard
-            && self.state.cleanup_budget.take_tick(has_space)
+            && self.state.cleanup_budget.take_tick_entry(has_space)
     }
 }

@@ -148,7 +148,7 @@ impl Group {
         from: ReplicaNumber,
         message: Message,
     ) {
-        self.restart_round(&message, context.now_ns);
+        self.inject_late_round_start(&message, context.now_ns);
         let may_reveal_rollback = matches!(&message, Message::Recollection(_));
         let was_intact = may_reveal_rollback && self.replica.standing() == Standing::Intact;
         if let Message::Heartbeat(heartbeat) = &message {

@@ -171,7 +171,7 @@ impl Group {
             LoadState::Rebuilding | LoadState::Paused => Err(Refusal::NotReady {
                 retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
             }),
-            LoadState::Idle | LoadState::UnderWay => Ok(leader),
+            LoadState::Idle | LoadState::Loading => Ok(leader),
         }
     }
 

@@ -107,7 +107,7 @@ impl Group {
 
     /// Injects a bug for mutation tests: a response moves the start of its round to the present. Does nothing unless
     /// that mutant is enabled.
-    pub(super) fn restart_round(&mut self, message: &margay_raft::Message, now_ns: u64) {
+    pub(super) fn inject_late_round_start(&mut self, message: &margay_raft::Message, now_ns: u64) {
         if let margay_raft::Message::HeartbeatResponse(answer) = message
             && let Some(leader) = &mut self.leader
             && mutant::is(Mutant::LeaseFromEndOfRound)

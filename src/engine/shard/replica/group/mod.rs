@@ -199,7 +199,7 @@ impl Group {
         self.deactivate(context);
         self.drop_checkpoint_work(context);
         self.ready_flags = ReadyFlags::default();
-        self.suspend_applying(self.is_rebuilding());
+        self.set_rebuilding(self.is_rebuilding());
 
         self.sessions_due_ns = housekeeping::NEVER;
         self.stamps.set_aside();
@@ -233,12 +233,12 @@ impl Group {
 
     /// Returns whether the machine waits for committed entries to be read from disk.
     pub(crate) fn is_loading(&self) -> bool {
-        self.load_state == LoadState::UnderWay
+        self.load_state == LoadState::Loading
     }
 
     /// Suspends applying if `is_rebuilding` is true, and allows it otherwise. A restored machine must not apply entries
     /// during its rebuild, in which it gets back the old log entries that are part of its state.
-    pub(crate) fn suspend_applying(&mut self, is_rebuilding: bool) {
+    pub(crate) fn set_rebuilding(&mut self, is_rebuilding: bool) {
         self.load_state = match is_rebuilding {
             true => LoadState::Rebuilding,
             false => LoadState::Idle,

@@ -271,7 +271,7 @@ impl Leader<'_> {
                         retry_after_ms: OVERLOADED_RETRY_MS,
                     });
                 }
-                self.state.waiters.attach(command_key, to, digest);
+                self.state.waiters.add_retry(command_key, to, digest);
                 Ok(())
             }
             Outcome::NoSession(_) if has_applied_own_term => {

@@ -77,7 +77,7 @@ impl Group {
         }
         if session.is_some()
             && !self.is_leading()
-            && let Err(refusal) = self.check_readers()
+            && let Err(refusal) = self.require_can_serve_readers()
         {
             return context.refuse(to, self.head(), &refusal);
         }

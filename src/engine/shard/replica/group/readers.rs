@@ -29,7 +29,7 @@ impl Group {
         to: Requester,
         attach: &Attach,
     ) -> Result<(), Refusal> {
-        self.check_readers()?;
+        self.require_can_serve_readers()?;
         if attach.session.number() > self.replica.commit_index().number() {
             // The session's id is the index of its opening entry, and this replica does not know yet that the entry is
             // committed. Ask the leader, or the client would have to wait for the next heartbeat.
@@ -58,7 +58,7 @@ impl Group {
     /// Returns `Ok` if this replica can serve readers. For that, its machine must be running, it must know a leader,
     /// and it must neither have lost data nor have diverged. A follower must also not be far behind, or in the middle
     /// of restoring its state.
-    pub(super) fn check_readers(&self) -> Result<(), Refusal> {
+    pub(super) fn require_can_serve_readers(&self) -> Result<(), Refusal> {
         self.machine.state.require_running()?;
         if self.replica.standing() != Standing::Intact || self.replica.leader().is_none() {
             return Err(self.routing().not_leader());
@@ -100,7 +100,7 @@ impl Group {
     /// Refuses the readers that listen here if this replica can no longer serve them. On the leader, also sends a new
     /// commit index to the followers that have readers.
     pub(super) fn maintain_readers<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if let Err(refusal) = self.check_readers() {
+        if let Err(refusal) = self.require_can_serve_readers() {
             self.evict_listeners(context, &refusal, |route| route == EventRoute::Reader);
         }
         let commit = self.replica.commit_index();

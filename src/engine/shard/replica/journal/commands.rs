@@ -32,7 +32,7 @@ struct PendingCommand {
     /// Whether the command comes from a principal whose roles are checked, and was accepted without an immediate
     /// response. A later refusal may then belong to another request with the same id. So such a command gets its line
     /// even if the refusal only asks for a retry.
-    is_under_way: bool,
+    must_log_any_refusal: bool,
 }
 
 impl PendingCommand {
@@ -88,12 +88,12 @@ pub(crate) fn note_command<S: Environment>(
         date_ms: context.clock.date_ms(),
         wording,
         since_ns: context.now_ns,
-        is_under_way: false,
+        must_log_any_refusal: false,
     });
 }
 
-/// Called after the handler of the request `to` has returned. Sets `is_under_way` if the request is a tracked command
-/// that qualifies for it.
+/// Called after the handler of the request `to` has returned. Sets `must_log_any_refusal` if the request is a tracked
+/// command that qualifies for it.
 pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, to: Requester) {
     let request = (to.connection, to.request);
     let is_limited = context
@@ -103,7 +103,7 @@ pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, to: Re
         .is_some();
     let last = context.journal.commands.waiting.last_mut();
     if let Some(last) = last.filter(|it| is_limited && it.request == request) {
-        last.is_under_way = !context.outbox.taps.is_answered(request);
+        last.must_log_any_refusal = !context.outbox.taps.is_answered(request);
     }
 }
 
@@ -190,7 +190,7 @@ fn record_command<S: Environment>(
             | Refusal::NotReady { .. }
             | Refusal::UnknownGroup
             | Refusal::NotFormed,
-        )) if !command.is_under_way => return,
+        )) if !command.must_log_any_refusal => return,
         Some(Err(Refusal::LeadershipLost { .. })) => {
             "the leader changed; it may still take effect".to_owned()
         }

@@ -128,7 +128,7 @@ impl Group {
     /// Handles a message from group 0, which may carry a request, and responds with a report. The leader ignores the
     /// message until it has committed an entry of its term. Until then, it does not know which configuration is
     /// committed.
-    pub(crate) fn on_step<S: Environment>(
+    pub(crate) fn on_placement_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         from: NodeId,

@@ -38,14 +38,14 @@ const NOT_READY: Refusal = Refusal::NotReady {
 
 /// A replacement in progress: the new replica, and the old replica on the same node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Exchange {
+struct PendingReplacement {
     /// The replica that is being replaced. It is `None` if a forced recovery has removed it, that is, if an operator
     /// let the group continue without its quorum.
     old: Option<Member>,
     new: Member,
 }
 
-impl Exchange {
+impl PendingReplacement {
     /// Returns the replacements that are in progress in `configuration`. There is only one at a time, unless a second
     /// voter was lost meanwhile, or a forced recovery has reduced the group to one replica.
     fn all_of(configuration: &Configuration) -> Vec<Self> {
@@ -77,15 +77,15 @@ impl Exchange {
 /// Returns whether `learner` is to replace a voter, but a newer replacement is in progress too. The newer replacement
 /// goes first, so the voter on the learner's node must not be shut down yet.
 pub(crate) fn is_overtaken(configuration: &Configuration, learner: ReplicaNumber) -> bool {
-    let all = Exchange::all_of(configuration);
-    let is_it = |it: &Exchange| it.new.number == learner && it.old.is_some();
+    let all = PendingReplacement::all_of(configuration);
+    let is_it = |it: &PendingReplacement| it.new.number == learner && it.old.is_some();
     all.iter().any(is_it) && all.iter().any(|it| it.new.number > learner)
 }
 
 /// The leader's decision on a request to replace a replica: either just respond, or begin a replacement.
 enum Plan {
     Answer(Replacement),
-    Begin(Exchange),
+    Begin(PendingReplacement),
 }
 
 impl Group {
@@ -133,7 +133,7 @@ impl Group {
     fn begin_replacing<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        exchange: Exchange,
+        exchange: PendingReplacement,
     ) -> Result<Replacement, Refusal> {
         if exchange.old_number() == self.replica.number() {
             self.hand_over_to_any(context, |_| true);
@@ -166,10 +166,10 @@ impl Leader<'_> {
         request: &ReplicaReplace,
     ) -> Result<Plan, Refusal> {
         let configuration = self.replica.configuration();
-        let exchange = Exchange::at(configuration, request.node);
+        let exchange = PendingReplacement::at(configuration, request.node);
         // If a replacement is in progress on that node, just report its progress, unless the new replica has to be
         // replaced in turn.
-        let is_requested = |exchange: &Exchange| match request.replica {
+        let is_requested = |exchange: &PendingReplacement| match request.replica {
             Some(replica) => replica < exchange.new.number,
             None => !self.must_go_first(exchange),
         };
@@ -208,13 +208,13 @@ impl Leader<'_> {
             return Ok(Plan::Answer(Replacement::Possible { old, new }));
         }
         let old = Some(old);
-        Ok(Plan::Begin(Exchange { old, new }))
+        Ok(Plan::Begin(PendingReplacement { old, new }))
     }
 
     /// Returns whether `exchange` waits for a newer replacement, although its own old voter has failed by now and its
     /// new replica does not respond yet. It must then start again with the highest replica number, so that it goes
     /// first.
-    fn must_go_first(&self, exchange: &Exchange) -> bool {
+    fn must_go_first(&self, exchange: &PendingReplacement) -> bool {
         let is_lost = |old: Member| !self.counts_for_quorum(&old, Index::ZERO);
         is_overtaken(self.replica.configuration(), exchange.new.number)
             && self.step_of(*exchange) == ReplaceStep::Birth
@@ -325,7 +325,7 @@ impl Leader<'_> {
             && !self.state.is_behind(member.match_index)
     }
 
-    fn progress_of(&self, exchange: Exchange) -> Replacement {
+    fn progress_of(&self, exchange: PendingReplacement) -> Replacement {
         let mut progress = self.replica.progress();
         let found = progress.find(|member| member.number == exchange.new.number);
         Replacement::UnderWay {
@@ -339,9 +339,9 @@ impl Leader<'_> {
 
     /// Describes the progress of a replacement for the health report. Returns `None` if no replacement is in progress.
     pub(crate) fn describe_replacement(&self) -> Option<String> {
-        let all = Exchange::all_of(self.replica.configuration());
+        let all = PendingReplacement::all_of(self.replica.configuration());
         let exchange = *all.first()?;
-        let Exchange { old, new } = exchange;
+        let PendingReplacement { old, new } = exchange;
         let how = match self.step_of(exchange) {
             ReplaceStep::Birth => "its node has not created it yet",
             ReplaceStep::Filling => "it receives the log",
@@ -357,7 +357,7 @@ impl Leader<'_> {
         ))
     }
 
-    fn step_of(&self, exchange: Exchange) -> ReplaceStep {
+    fn step_of(&self, exchange: PendingReplacement) -> ReplaceStep {
         let mut progress = self.replica.progress();
         let found = progress.find(|member| member.number == exchange.new.number);
         let is_there = |member: &MemberProgress| {
@@ -380,7 +380,7 @@ impl Leader<'_> {
     pub(super) fn invite_all<S: Environment>(&self, context: &mut ShardContext<S>) -> bool {
         let configuration = self.replica.configuration();
         let is_missing = |new: &&Member| {
-            let exchange = Exchange {
+            let exchange = PendingReplacement {
                 old: None,
                 new: **new,
             };
@@ -434,7 +434,7 @@ mod tests {
     fn the_configuration_says_which_replica_takes_whose_place() {
         let voters = members(&[(1, 1), (2, 2), (3, 3)]);
         let learners = members(&[(4, 3)]);
-        let exchange = Exchange {
+        let exchange = PendingReplacement {
             old: Some(voters[2]),
             new: learners[0],
         };
@@ -442,17 +442,17 @@ mod tests {
             voters: voters.clone(),
             ..Configuration::default()
         };
-        assert_eq!(Exchange::all_of(&configuration), []);
+        assert_eq!(PendingReplacement::all_of(&configuration), []);
         configuration.learners = learners;
-        assert_eq!(Exchange::all_of(&configuration), [exchange]);
+        assert_eq!(PendingReplacement::all_of(&configuration), [exchange]);
         let joint = Configuration {
             voters: members(&[(1, 1), (2, 2), (4, 3)]),
             outgoing_voters: voters,
             learners: Vec::new(),
             ..Configuration::default()
         };
-        assert_eq!(Exchange::all_of(&joint), [exchange]);
-        assert_eq!(Exchange::all_of(&joint.without_outgoing()), []);
+        assert_eq!(PendingReplacement::all_of(&joint), [exchange]);
+        assert_eq!(PendingReplacement::all_of(&joint.without_outgoing()), []);
     }
 
     #[test]
@@ -462,11 +462,11 @@ mod tests {
             learners: members(&[(4, 2), (5, 3)]),
             ..Configuration::default()
         };
-        let first = Exchange::at(&configuration, NodeId::new(2)).unwrap();
+        let first = PendingReplacement::at(&configuration, NodeId::new(2)).unwrap();
         assert_eq!(first.old, None);
         configuration.voters.push(first.new);
         configuration.learners.remove(0);
         assert_eq!(configuration.voters, members(&[(1, 1), (4, 2)]));
-        assert_eq!(Exchange::all_of(&configuration).len(), 1);
+        assert_eq!(PendingReplacement::all_of(&configuration).len(), 1);
     }
 }

@@ -81,7 +81,11 @@ impl Headroom {
     }
 
     /// Returns the groups that should take a checkpoint now, because a later one may not fit.
-    pub(crate) fn early_holders<D: Disk>(&self, groups: &Groups, log: &Log<D>) -> Vec<GroupId> {
+    pub(crate) fn groups_for_early_checkpoint<D: Disk>(
+        &self,
+        groups: &Groups,
+        log: &Log<D>,
+    ) -> Vec<GroupId> {
         let Some(space_bytes) = self.space_below(log, 150) else {
             return Vec::new();
         };

@@ -175,7 +175,7 @@ impl<S: Environment> ShardContext<S> {
             || (group == GroupId::SYSTEM && log.make_space_using_reserve(bytes));
         let is_plain =
             |it: &RecordView<'_>| matches!(it.kind(), RecordKind::Entry(EntryKind::CommandPlain));
-        has_space && (records.iter().all(is_plain) || self.knows_format_of(records))
+        has_space && (records.iter().all(is_plain) || self.request_format_for(records))
     }
 }
 

@@ -76,7 +76,7 @@ const SILENT_TICKS: u32 = 200;
 impl Health {
     /// Measures the lag of the members of the groups that this shard leads, at most once in `PAUSE_NS`. Also logs
     /// lagging members and disk problems when they first appear.
-    pub(super) fn check_laggards<S: Environment>(
+    pub(super) fn check_lasting_problems<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,

@@ -104,7 +104,7 @@ impl Health {
             );
         }
         self.forecast.update(groups, context, repairs);
-        self.check_laggards(groups, context);
+        self.check_lasting_problems(groups, context);
         self.links.check(context);
     }
 }

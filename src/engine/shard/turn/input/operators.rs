@@ -354,6 +354,6 @@ fn service_state<S: Environment>(
     let awaits_import = state.services.awaits_import;
     state.services = context.facts.services.clone();
     state.services.awaits_import = awaits_import;
-    state.services.has_all_keyspaces = context.inventory.has_all_groups();
+    state.services.has_all_keyspaces = context.inventory.has_no_deletions();
     state
 }

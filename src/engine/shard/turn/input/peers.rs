@@ -280,7 +280,7 @@ impl<S: Environment> Shard<S> {
         if let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
             && let Some(node) = nodes::recovered_copy(&self.context, &table)
         {
-            return self.twins.on_successor(&mut self.context, node);
+            return self.twins.on_recovered_copy(&mut self.context, node);
         }
         self.on_introduction(frame);
     }

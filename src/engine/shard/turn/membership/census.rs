@@ -99,10 +99,10 @@ impl<S: Environment> Shard<S> {
     /// Compares the replicas that have started since the last call with the census, and sends their stamps to the other
     /// members. Must run before these replicas send any other message.
     pub(crate) fn announce_started(&mut self) {
-        if self.membership.started.is_empty() {
+        if self.membership.unannounced.is_empty() {
             return;
         }
-        let started = std::mem::take(&mut self.membership.started);
+        let started = std::mem::take(&mut self.membership.unannounced);
         for group in &started {
             self.reconcile_replica(*group);
         }

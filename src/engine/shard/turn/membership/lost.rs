@@ -28,9 +28,9 @@ impl Membership {
         known: &BTreeMap<GroupId, Option<ReplicaNumber>>,
         answered: &BTreeSet<ShardId>,
     ) -> Vec<HealthReason> {
-        // Use `taken_up_to` rather than the index in the node's manifest. That index advances only to entries that
+        // Use `started_up_to` rather than the index in the node's manifest. That index advances only to entries that
         // create a replica here, but a node also joins other groups at the invitation of their leaders.
-        let taken_up_to = self.pending.taken_up_to;
+        let taken_up_to = self.pending.started_up_to;
         let here = self.created_here(system);
         let mut reasons = Vec::new();
         for (group, created) in here.iter().copied() {

@@ -57,7 +57,7 @@ pub(crate) struct Membership {
     /// read.
     created_here: (Index, Rc<[(GroupId, Index)]>),
     /// The groups whose replicas have just started, and have not been announced to the other members yet.
-    started: Vec<GroupId>,
+    unannounced: Vec<GroupId>,
     /// Whether the log lacked the space to remove a replica of a deleted group. All replicas are then checked again
     /// later.
     has_pending_removals: bool,
@@ -75,7 +75,7 @@ impl Membership {
         Self {
             pending: PendingReplicas::after(created_up_to),
             created_here: Default::default(),
-            started: Vec::new(),
+            unannounced: Vec::new(),
             has_pending_removals: false,
             deleted: 0,
             history_conflict: None,

@@ -33,7 +33,7 @@ pub(super) struct PendingReplicas {
     /// Replicas that the manifest write in flight will cover.
     recording: BTreeMap<GroupId, NewReplica>,
     /// The index in group 0 up to which all creations have been started or finished.
-    pub(super) taken_up_to: Index,
+    pub(super) started_up_to: Index,
     /// Whether a creation is waiting for space in the log. The manifest must not advance past that creation.
     pub(super) is_stalled: bool,
     /// On a sibling: the groups that are ready for the manifest write, and have not been reported to shard 0 yet.
@@ -56,20 +56,20 @@ impl PendingReplicas {
             false => created_up_to,
         };
         Self {
-            taken_up_to: created_up_to,
+            started_up_to: created_up_to,
             ..Self::default()
         }
     }
 
     /// Records that this node has joined a cluster. Entries of group 0 up to `created_up_to` create no replicas on it.
     pub(super) fn begin_after(&mut self, created_up_to: Index) {
-        self.taken_up_to = self.taken_up_to.max(created_up_to);
+        self.started_up_to = self.started_up_to.max(created_up_to);
     }
 
     /// Makes the next scan for creations begin after `index`. Called when a forced recovery of group 0 has replaced the
     /// entries after that index.
     pub(super) fn go_back_to(&mut self, index: Index) {
-        self.taken_up_to = index;
+        self.started_up_to = index;
         self.is_stalled = false;
     }
 
@@ -160,7 +160,7 @@ impl PendingReplicas {
 
     /// Skips a creation on a sibling whose log already has a damaged or a later replica of the group. The group is
     /// still reported as logged, so that shard 0 does not wait for it.
-    pub(super) fn on_damaged_here(&mut self, group: GroupId) {
+    pub(super) fn skip_creation(&mut self, group: GroupId) {
         self.unreported.push(group);
     }
 

@@ -77,12 +77,12 @@ impl<S: Environment> Shard<S> {
             return;
         };
         let applied = system.machine.host.applied_index();
-        if applied <= self.membership.pending.taken_up_to
+        if applied <= self.membership.pending.started_up_to
             || self.membership.history_conflict.is_some()
         {
             return;
         }
-        let above = self.membership.pending.taken_up_to;
+        let above = self.membership.pending.started_up_to;
         let Ok(list) = self.system().ask(&Creations { above }) else {
             return;
         };
@@ -127,7 +127,7 @@ impl<S: Environment> Shard<S> {
         }
         self.membership.send_creations(&mut self.context, elsewhere);
         if !self.membership.pending.is_stalled {
-            self.membership.pending.taken_up_to = applied;
+            self.membership.pending.started_up_to = applied;
             self.record_creations();
         }
     }

@@ -101,7 +101,7 @@ impl<S: Environment> Shard<S> {
         }
         group.schedule_housekeeping(&mut self.context);
         self.context.memory.on_new_machine(&group);
-        self.membership.started.push(group.id());
+        self.membership.unannounced.push(group.id());
         self.groups.insert(group.id(), Box::new(group));
     }
 

@@ -139,7 +139,7 @@ impl<S: Environment> Shard<S> {
                 || self.tombstones.forbids(&new_replica)
                 || self.membership.pending.has_invited_of(new_replica.group);
             if is_replaced || self.repairs.is_damaged(new_replica.group) {
-                self.membership.pending.on_damaged_here(new_replica.group);
+                self.membership.pending.skip_creation(new_replica.group);
                 continue;
             }
             self.membership.pending.is_stalled = !self.make_space_for(&new_replica);

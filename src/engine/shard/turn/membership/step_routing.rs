@@ -88,7 +88,7 @@ impl<S: Environment> Shard<S> {
                 // other history, which an operator may then drop.
                 if !self
                     .histories
-                    .is_kept_for_its_entries(&self.groups, &self.context, id)
+                    .is_retained_after_conflict(&self.groups, &self.context, id)
                     && let Some(group) = self.groups.get_mut(&id)
                 {
                     group.on_report_acknowledged(&actual);
@@ -138,7 +138,7 @@ fn deliver_step<S: Environment>(
     match group {
         Some(group) if group.is_leading() => {
             group.advance_ticks(context);
-            group.on_step(context, from, step.wishes);
+            group.on_placement_request(context, from, step.wishes);
         }
         other @ (Some(_) | None) => {
             let leader = other.and_then(|group| group.routing().leader_node());

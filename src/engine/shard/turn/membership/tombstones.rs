@@ -56,7 +56,7 @@ pub(crate) struct Tombstones {
     /// The number of replicas that were deleted since this was last reported in the node's text log.
     unreported_count: usize,
     /// Whether `redirect_refusal` last returned `NotLeader` rather than `UnknownGroup`.
-    has_hinted: bool,
+    last_was_not_leader: bool,
     /// The number of removal queries that have included the groups led here, since a peer last connected.
     leader_query_count: usize,
 }
@@ -109,9 +109,9 @@ impl Tombstones {
         if refusal != Refusal::UnknownGroup || !self.has(group) {
             return refusal;
         }
-        self.has_hinted ^= true;
+        self.last_was_not_leader ^= true;
         let (leader, term) = (None, Term::default());
-        match self.has_hinted {
+        match self.last_was_not_leader {
             true => Refusal::NotLeader { leader, term },
             false => refusal,
         }

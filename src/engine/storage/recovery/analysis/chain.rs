@@ -286,7 +286,7 @@ impl<'a> ChainWalk<'a> {
         match self.take_best(sequence) {
             Some(batch) if batch.is_intact => self.keep(batch),
             Some(batch) if self.is_covered(sequence) => self.keep_damaged(batch),
-            None if self.is_covered(sequence) => match self.freed_until(sequence) {
+            None if self.is_covered(sequence) => match self.next_after_freed_segments(sequence) {
                 Some((next, previous)) => {
                     (self.tail.sequence, self.tail.previous) = (next, previous);
                 }
@@ -383,7 +383,7 @@ impl<'a> ChainWalk<'a> {
     /// Returns the sequence and the previous hash at which the log continues, if batch `sequence` is absent because its
     /// segment was freed. That requires that a full segment in the manifest ends directly before `sequence`, and that
     /// no other listed segment could have held the absent batches.
-    fn freed_until(&self, sequence: u64) -> Option<(u64, Option<HeaderHash>)> {
+    fn next_after_freed_segments(&self, sequence: u64) -> Option<(u64, Option<HeaderHash>)> {
         let is_behind_full = self.full().any(|full| full.last_sequence + 1 == sequence);
         let is_listed = self
             .full()

@@ -231,11 +231,13 @@ pub(crate) fn evaluate_group(
         .as_ref()
         .map_or(Position::ZERO, |it| it.pointer.floor);
     let spans = merged.entries.spans();
-    let lowest = lowest(&spans, checkpoint.index, last.index);
-    let (floor, lowest) = floor(&spans, checkpoint, released, lowest);
-    // Entries before `lowest` are not contiguous with the rest, so they must not be read as part of the log.
+    let first_contiguous_index = first_contiguous_index(&spans, checkpoint.index, last.index);
+    let (floor, first_contiguous_index) =
+        floor(&spans, checkpoint, released, first_contiguous_index);
+    // Entries before `first_contiguous_index` are not contiguous with the rest, so they must not be read as part of the
+    // log.
     let mut index = merged.entries.into_index();
-    index.release(lowest.previous());
+    index.release(first_contiguous_index.previous());
     let mut configurations = merged.configurations;
     let above = configurations.split_off(&floor.index.next());
     let in_force = configurations
@@ -295,26 +297,26 @@ fn drop_replaced_entries(merged: &mut MergedGroup) {
 
 /// Returns the first index of the contiguous entries that end at `last`. A faulty entry at or below `checkpoint` counts
 /// as a gap.
-fn lowest(spans: &[EntrySpan], checkpoint: Index, last: Index) -> Index {
-    let mut lowest = last.next();
+fn first_contiguous_index(spans: &[EntrySpan], checkpoint: Index, last: Index) -> Index {
+    let mut first_contiguous_index = last.next();
     for span in spans.iter().rev() {
-        let is_next = span.last.next() == lowest;
+        let is_next = span.last.next() == first_contiguous_index;
         if !is_next || (span.faulty.is_some() && span.first <= checkpoint) {
             break;
         }
-        lowest = span.first;
+        first_contiguous_index = span.first;
     }
-    lowest
+    first_contiguous_index
 }
 
-/// Returns the floor, and the first index that stays readable. `lowest` is the first of the contiguous entries, and
-/// `released` is the floor that the checkpoint's pointer records.
+/// Returns the floor, and the first index that stays readable. `first_contiguous_index` is the first of the contiguous
+/// entries, and `released` is the floor that the checkpoint's pointer records.
 ///
 /// The term at the floor must be known, because another member's log may end exactly there. The first matching row
 /// applies:
 ///
 /// ```text
-///   `lowest` is                  floor        its term is known from   first readable index
+///   `first_contiguous_index` is                  floor        its term is known from   first readable index
 ///   the group's first entry      zero         -                        lowest
 ///   directly after `released`    released     the pointer              lowest
 ///   at or after the checkpoint   checkpoint   the pointer              checkpoint + 1
@@ -324,29 +326,31 @@ fn floor(
     spans: &[EntrySpan],
     checkpoint: Position,
     released: Position,
-    lowest: Index,
+    first_contiguous_index: Index,
 ) -> (Position, Index) {
-    let before = lowest.previous();
+    let before = first_contiguous_index.previous();
     if before == Index::ZERO {
-        return (Position::ZERO, lowest);
+        return (Position::ZERO, first_contiguous_index);
     }
     let is_pointer_floor = before == released.index;
     let is_pointer_floor = is_pointer_floor && !mutant::is(Mutant::FloorForgotten);
     if is_pointer_floor {
-        return (released, lowest);
+        return (released, first_contiguous_index);
     }
-    if lowest >= checkpoint.index {
-        // If there is a gap between the checkpoint and `lowest`, the replica is damaged, and only its checkpoint is
-        // certain.
+    if first_contiguous_index >= checkpoint.index {
+        // If there is a gap between the checkpoint and `first_contiguous_index`, the replica is damaged, and only its
+        // checkpoint is certain.
         return (checkpoint, checkpoint.index.next());
     }
-    let there = spans.iter().find(|span| span.first == lowest);
+    let there = spans
+        .iter()
+        .find(|span| span.first == first_contiguous_index);
     let term = there.map_or(checkpoint.term, |span| span.term);
     let at = Position {
         term,
-        index: lowest,
+        index: first_contiguous_index,
     };
-    (at, lowest)
+    (at, first_contiguous_index)
 }
 
 type Finding = (RangeInclusive<Index>, Damage);

@@ -122,7 +122,7 @@ impl Content {
     ///
     /// For example, removed or truncated entries stay on disk until their file is freed. And the record of a restart
     /// invalidates leftover writes of the previous process run.
-    pub(crate) fn has_cancellations(&self) -> bool {
+    pub(crate) fn cancels_older_records(&self) -> bool {
         match self {
             Self::Configuration(_)
             | Self::Truncation

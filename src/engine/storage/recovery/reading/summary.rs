@@ -72,7 +72,7 @@ impl BatchSummary {
             || self
                 .rare
                 .iter()
-                .any(|record| record.content.has_cancellations())
+                .any(|record| record.content.cancels_older_records())
     }
 
     /// Converts the summary to facts about groups, in no particular order. `batch` is the location of the batch's

@@ -49,7 +49,7 @@ impl Group {
         listen: &Listen,
     ) -> Result<(), Refusal> {
         match route {
-            EventRoute::Reader => self.check_readers()?,
+            EventRoute::Reader => self.require_can_serve_readers()?,
             EventRoute::Leader | EventRoute::Elsewhere(_) => self.require_leader().map(drop)?,
         }
         self.listeners.on_listen(to, route, session, listen);

@@ -42,7 +42,7 @@ pub(crate) use unloading::ReloadState;
 const HEAVY_SHARE: u64 = 1_000;
 /// The memory limit divided by this number is the size from which a state counts as large. A state must also shrink by
 /// that much to be worth a new checkpoint.
-const SHRUNK_SHARE: u64 = 20;
+const LARGE_STATE_DIVISOR: u64 = 20;
 
 /// A shard's view of the memory use of its process.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ pub(crate) struct MemoryMonitor {
     /// The earliest tick at which the next state may be dropped. `None` unless memory is exhausted.
     unload_tick: Option<u64>,
     /// Whether this shard leads a group in which fewer than a quorum have the state in memory.
-    has_lone_holder: bool,
+    has_too_few_holders: bool,
     /// The estimated memory of the last heavy command, and the ticks since that command was admitted.
     heavy: Option<(u64, u64)>,
     reserve: MemoryReserve,
@@ -68,7 +68,7 @@ impl Default for MemoryMonitor {
             in_flight_bytes_max: PROPOSAL_BYTES_MAX,
             usage: None,
             unload_tick: None,
-            has_lone_holder: false,
+            has_too_few_holders: false,
             heavy: None,
             reserve: MemoryReserve::default(),
             allowances: CheckpointAllowances::default(),
@@ -85,7 +85,7 @@ impl MemoryMonitor {
     /// Returns whether a group that this shard leads may be refusing commands for lack of memory, even if no peer has
     /// reported that it is full.
     pub(crate) fn may_block_a_group(&self) -> bool {
-        self.is_full() || self.has_lone_holder
+        self.is_full() || self.has_too_few_holders
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {
@@ -348,7 +348,7 @@ pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardCo
             .for_each(|group| group.resume_applying(context));
     }
     if tick.is_multiple_of(SHRINK_TICKS) {
-        context.memory.has_lone_holder = false;
+        context.memory.has_too_few_holders = false;
         groups
             .values_mut()
             .for_each(|group| note_size(group, context, usage));
@@ -418,7 +418,7 @@ fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, u
     if let Some(leader) = group.as_leader() {
         let LeaderState { holders, kept, .. } = &mut *leader.state;
         holders.update(&leader.replica, |it| kept.is_rebuilding(it, context.now_ns));
-        context.memory.has_lone_holder |= leader.state.holders.are_too_few();
+        context.memory.has_too_few_holders |= leader.state.holders.are_too_few();
     }
     let is_awaited = group.is_leading()
         && group
@@ -428,7 +428,7 @@ fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, u
     let worth_bytes = if is_awaited {
         1
     } else {
-        usage.limit_bytes / SHRUNK_SHARE
+        usage.limit_bytes / LARGE_STATE_DIVISOR
     };
     if group.state_bytes() >= worth_bytes
         && !group.is_rebuilding()
@@ -465,7 +465,7 @@ impl Group {
         let is_large = self.is_leading()
             && memory
                 .usage
-                .is_some_and(|it| self.memory_bytes() >= it.limit_bytes / SHRUNK_SHARE);
+                .is_some_and(|it| self.memory_bytes() >= it.limit_bytes / LARGE_STATE_DIVISOR);
         if let Some(leader) = self.as_leader() {
             leader.state.holders.is_large = is_large;
         }

@@ -82,7 +82,7 @@ impl RepackAttempt {
         let now_ns = context.now_ns;
         if now_ns - self.progress_ns > REPACK_TIMEOUT_NS
             || !consent::serves(group, context)
-            || !consent::is_possible(group, context)
+            || !consent::has_quorum_without_self(group, context)
         {
             return RepackAction::Skip;
         }
@@ -94,7 +94,7 @@ impl RepackAttempt {
         if group.is_writing_checkpoint() {
             self.on_progress(now_ns);
         } else if group.checkpoints.index() < self.checkpoint_min {
-            group.want_checkpoint(context);
+            group.request_checkpoint(context);
         } else if let Some(verified) = self.verify(group, context) {
             match verified.get() {
                 None => self.on_progress(now_ns),

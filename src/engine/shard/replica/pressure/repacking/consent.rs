@@ -83,7 +83,10 @@ pub(super) fn serves<S: Environment>(group: &Group, context: &ShardContext<S>) -
 
 /// Returns whether a quorum without this replica is connected. A member checks this itself, so that it does not take a
 /// checkpoint for a request that is bound to be refused.
-pub(super) fn is_possible<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
+pub(super) fn has_quorum_without_self<S: Environment>(
+    group: &Group,
+    context: &ShardContext<S>,
+) -> bool {
     group.replica.is_true_of_quorum(|number| {
         let node = group.routing().node_of(number);
         node.is_some_and(|it| it != context.node && context.peers.is_up(it, group.id()))

@@ -76,7 +76,8 @@ impl Protocol {
         };
         let is_busy = session.sequencer.len() > RESENT_COMMANDS_MAX
             || session.sequencer.bytes() > RESENT_BYTES_MAX;
-        match session.identity.filter(|_| is_busy) {
+        // A skip would use up an idempotency key, so `skip` leaves such a session instead.
+        match session.identity.filter(|_| is_busy && !session.is_keyed()) {
             Some(identity) => {
                 _ = session
                     .sequencer

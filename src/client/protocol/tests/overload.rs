@@ -169,3 +169,22 @@ fn a_session_that_had_its_turn_does_not_blame_the_overload() {
     world.pass(10);
     assert_eq!(world.protocol.obstacle(keys[FEW]), None);
 }
+
+#[test]
+fn a_cancelled_command_of_any_size_leaves_its_idempotency_key_unused() {
+    for size in [1, 100 << 10] {
+        let (mut world, _) = World::with_session();
+        let lifetime = crate::strategy::IdempotencyKey::LIFETIME_MAX;
+        let strategy = Strategy {
+            key: Some(crate::strategy::IdempotencyKey::new(7, 7, lifetime)),
+            ..Strategy::default()
+        };
+        let key = world.protocol.open_session_as(GROUP, strategy);
+        let open = world.only("n1:1", FrameKind::Open);
+        world.attach("n1:1", &open, 1);
+        let sequence = world.submit(key, &vec![0; size]);
+        world.only("n1:1", FrameKind::Command);
+        world.protocol.give_up(key, SequenceNumber::new(sequence));
+        world.only("n1:1", FrameKind::Close);
+    }
+}

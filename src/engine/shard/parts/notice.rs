@@ -192,12 +192,12 @@ impl Notice {
         }
     }
 
-    /// Reports that a state which this replica needs, usually one that the leader sent, cannot be used here.
-    pub(crate) fn of_unusable_state(group: GroupId, reason: &str) -> Self {
+    /// Reports that a state which this replica needs cannot be used here. `state` names it by its source.
+    pub(crate) fn of_unusable_state(group: GroupId, state: &str, reason: &str) -> Self {
         Self {
             code: Code::MemberBehind,
             group: Some(group),
-            text: format!("the state that the leader sent cannot be used: {reason}"),
+            text: format!("{state} cannot be used: {reason}"),
         }
     }
 

@@ -401,9 +401,11 @@ impl Group {
         context: &mut ShardContext<S>,
         reason: &str,
     ) {
-        context
-            .notices
-            .push(Notice::of_unusable_state(self.id(), reason));
+        context.notices.push(Notice::of_unusable_state(
+            self.id(),
+            "the state that the leader sent",
+            reason,
+        ));
         self.checkpoints.unusable_reason = Some(reason.into());
         // Ignore the leader's offers for a while, unless the checkpoint came from an operator. A damaged backup does
         // not imply that a leader's checkpoint is unusable too.

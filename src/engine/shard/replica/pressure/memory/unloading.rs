@@ -234,9 +234,11 @@ impl Group {
                 self.load_host(context, Some(base))
             }
             Ok((host, _)) => context.drop_host(host, self.state_bytes()),
-            Err(reason) => context
-                .notices
-                .push(Notice::of_unusable_state(self.id(), &reason)),
+            Err(reason) => context.notices.push(Notice::of_unusable_state(
+                self.id(),
+                "the checkpoint in this node's own log",
+                &reason,
+            )),
         }
     }
 

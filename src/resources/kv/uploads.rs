@@ -62,6 +62,9 @@ struct Slot {
     steps: Option<SharedBytes>,
 }
 
+// The size counts towards a limit, so all replicas must agree on it, whatever their version.
+const _: () = assert!(size_of::<Slot>() == 64);
+
 impl Slot {
     fn bytes(&self) -> usize {
         let all = self.pieces.iter().chain(&self.steps);

@@ -299,18 +299,22 @@ impl Cluster {
     }
 
     fn wait_for_leaders(&mut self, stop: &StopFlag) -> Result<(), Failure> {
-        let mut missing: BTreeSet<GroupId> = self.groups.iter().copied().collect();
+        let mut missing: BTreeSet<GroupId> = BTreeSet::new();
         for _ in 0..POLLS_MAX {
             self.check_alive()?;
             self.take_map(fetch_map(&self.endpoints)?);
+            missing.extend(&self.groups);
             for (group, _) in self.leaders() {
                 missing.remove(&group);
             }
             if missing.is_empty() && self.has_complete_map() {
                 return Ok(());
             }
-            missing = self.groups.iter().copied().collect();
             stop.pause(POLL_INTERVAL)?;
+        }
+        if missing.is_empty() {
+            // Every group has a leader, but clients cannot find all of them in the cluster's map.
+            missing.extend(&self.groups);
         }
         let numbers: Vec<String> = missing.iter().map(GroupId::to_string).collect();
         Err(Failure::new(Exit::NotReached, "groups have no leader")

@@ -1,12 +1,13 @@
-//! Queues the results of cold tasks for the shard, and limits the number of concurrent reads of log entries.
+//! Queues the results of background tasks for the shard, and limits the number of concurrent reads of log entries.
 //!
-//! A shard never blocks, so slow work such as a disk read runs in the background, as a *cold task*. A cold task does
+//! A shard must not block, so slow work such as a disk read runs in the background, as a *cold task*. A cold task does
 //! not change any group. It pushes its result into the `ColdInbox`, and the shard handles the result in its next *turn*
-//! (iteration of its event loop). So groups change only within a turn.
+//! (iteration of its event loop).
 //!
-//! Each read of entries holds memory until its result has been used. A thousand groups that start at once, or a member
-//! that returns to all of them, would need too much memory. So each read needs one of a limited number of *slots*, and
-//! reads without a slot wait in order. Some slots are reserved for reads that serve the state machines of this shard.
+//! A read of entries holds memory until its result has been used. That could add up to too much, for example when a
+//! thousand groups start at once. So reads for applying and for sending to followers need one of a limited number of
+//! *slots*, and wait in order if none is free. Some slots are reserved for reads that serve the state machines of this
+//! shard.
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
 use crate::shard::parts::{PeerId, Requester};
@@ -29,8 +30,7 @@ use std::rc::Rc;
 pub(crate) enum LoadPurpose {
     /// The entries are to be applied.
     Apply,
-    /// The entries are to be searched for skips, which are entries by which an operator orders a failed callback to be
-    /// skipped.
+    /// The entries are to be searched for an operator's orders to skip a failed callback.
     Skips,
     /// The entries are to be sent to a follower that is far behind.
     Append {
@@ -48,7 +48,7 @@ pub(crate) enum LoadPurpose {
     },
 }
 
-/// Identifies a read for a rebuild, which passes a restored machine its kept entries again. Consists of the number of
+/// Identifies a read of the log entries that a restored machine needs to rebuild its state. Consists of the number of
 /// the rebuild attempt, and the index of the last entry in the read.
 pub(crate) type PieceId = (u64, Index);
 
@@ -60,7 +60,7 @@ pub(crate) enum CleaningResult {
     Step,
     /// The pause between two steps has ended.
     Pause,
-    /// Entries were read from the segment that is being emptied.
+    /// Entries were read from an old log file, to be copied so that the file can be freed.
     ToRelocate(Vec<(GroupId, LoadedKeptEntries)>),
     /// Entries were read for the member that requested them. The peer and the envelope address the response.
     ToSend((PeerId, Envelope), LoadedKeptEntries),

@@ -1,8 +1,9 @@
-//! Defines `ShardContext`, which holds everything that the groups of a shard share: the log, the outgoing messages, the
-//! clock and reusable buffers.
+//! Defines `ShardContext`, which holds the resources that the groups of a shard share, such as the log, the outgoing
+//! messages, the clock and reusable buffers.
 //!
-//! A shard is the part of a node that runs on one core. It works in *turns*, the iterations of its event loop. Group 0
-//! is the Raft group that stores the cluster's own metadata.
+//! A shard is the part of a node that runs on one core. It works in *turns*, the iterations of its event loop.
+//!
+//! Group 0 is the Raft group that stores the cluster's own metadata.
 
 use crate::shard::parts::alarms::Alarms;
 use crate::shard::parts::error::ShardError;
@@ -61,7 +62,7 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) log: Log<S::Disk>,
     /// Decides when the log submits its next write.
     pub(super) write_pacer: WritePacer,
-    /// Takes the outgoing frames for clients, peers and other shards.
+    /// The queue of outgoing frames for clients, peers and other shards.
     pub(crate) outbox: ShardOutbox<S::Outbox>,
     /// The source of time.
     pub(crate) clock: S::Clock,
@@ -93,8 +94,9 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) cold: ColdInbox<S::Disk>,
     /// Limits the number of concurrent reads of log entries.
     pub(super) loads: LoadSlots,
-    /// The threads that encode and decode large states.
+    /// The limits on the threads that encode and decode large states.
     pub(super) workers: CheckpointWorkers,
+    /// The background work on log entries that state machines retain as part of their state.
     pub(super) cleaner: Cleaner,
     /// The checkpoints that are kept for backups.
     pub(super) pins: Pins,
@@ -104,8 +106,8 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) rollback: DiskRollback,
     /// The cluster version and the machine versions that groups should use.
     pub(crate) versions: Rc<Versions>,
-    /// The placement policies, which determine the preferred leaders. They are as current as this node's replica of
-    /// group 0.
+    /// The placement policies, which determine the preferred leaders. They come from this node's replica of group 0,
+    /// and may lag with it.
     pub(crate) policies: Arc<Policies>,
     /// The format number in the manifest, which determines the kinds of records that may be written to the log.
     pub(crate) format: ManifestFormat,
@@ -195,7 +197,7 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Returns the cluster version (the *rules*), as far as this shard knows it.
+    /// Returns the cluster version, as far as this shard knows it.
     pub(crate) fn rules(&self) -> Rules {
         self.versions.rules()
     }
@@ -252,11 +254,11 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Appends a replica's *recollections* to the log: its record of what the other members have promised, which can
-    /// reveal a rollback of their disks.
+    /// Appends a replica's *recollections* to the log. They record what the other members have promised, and so can
+    /// reveal a rollback of those members' disks.
     ///
-    /// Writes nothing and returns `false` if the record would take space that other writes need, or if the manifest's
-    /// format does not yet keep older binaries from reading this log.
+    /// Writes nothing and returns `false` if the log is short of space. Does the same until the format number in the
+    /// manifest has been raised, which locks out older binaries.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
         let can_save =
             self.format.request(Rules::HEALING) && self.log.make_space(recollections.len());

@@ -1,10 +1,12 @@
 //! Handles a node whose disk was rolled back, for example by restoring a VM snapshot.
 //!
 //! After a rollback, a replica may have forgotten a vote or an entry that it had acknowledged. If it voted again, its
-//! group could elect a leader that lacks committed entries. A rollback is detected when a peer proves that one replica
-//! has forgotten something. All replicas on the node share the disk, so the others are then *fenced* too: they stop
-//! voting until their leaders readmit them. This protects groups whose own peers are down or remember nothing, and so
-//! could not have detected the rollback. For the same reason, replicas do not vote at startup until all shards have
+//! group could elect a leader that lacks committed entries. So the replica must be *fenced*: it stops voting until its
+//! leader readmits it.
+//!
+//! A rollback is detected when a peer proves that one replica has forgotten something. All replicas on the node share
+//! the disk, so the others are then fenced too. This protects groups whose own peers are down or remember nothing, and
+//! so could not have detected the rollback. For the same reason, replicas do not vote at startup until all shards have
 //! started, or until a timeout.
 //!
 //! ```text
@@ -12,12 +14,12 @@
 //!                                       └──> fence the initial replicas that are created a second time
 //! ```
 //!
-//! The second case arises because the disk may have lost a replica entirely. Group 0, the cluster's metadata group,
-//! orders the creation of each group's initial replicas through its log. When the node applies such an entry again, it
-//! creates an empty replica, although the lost one may have voted. So these creations are *doubted*, up to the index
-//! that group 0 has reached when its local replica is readmitted.
+//! The disk may also have lost a replica entirely. Each group's initial replicas are created by an entry in the log of
+//! group 0, the cluster's metadata group. When the node applies such an entry again, it creates an empty replica,
+//! although the lost one may have voted. So these creations are *doubted*, which means that the new replica starts
+//! fenced. The doubt extends to the index that group 0 has reached when its local replica is readmitted.
 //!
-//! There is one exception. If the other voters of a group are not a quorum, they could never readmit the replica. That
+//! A replica is not fenced if the other voters of its group are not a quorum, because they could never readmit it. That
 //! replica keeps its vote, and reports that the group may have lost entries.
 
 use crate::codes::Code;
@@ -27,8 +29,8 @@ use margay_raft::{Replica, Standing};
 use margay_types::{GroupId, Index};
 use std::collections::BTreeSet;
 
-/// The longest time for which the startup period without voting is extended, in ticks, while another shard is still
-/// reading its log.
+/// The number of ticks after this shard's start at which it stops waiting for the other shards to start. While it
+/// waits, its replicas do not vote.
 const SIBLINGS_WAIT_TICKS: u64 = 6_000;
 
 /// The value of `doubted_up_to` that doubts every creation. It applies until the local replica of group 0 has caught
@@ -62,8 +64,8 @@ impl DiskRollback {
     /// Records that a replica of this shard was proven to have forgotten a vote or an entry. The other replicas are
     /// fenced at the end of this iteration of the event loop.
     ///
-    /// If they were fenced before, that is repeated only if this replica `was_intact` (not fenced) until the proof
-    /// arrived. In that case the running process has been rolled back once more.
+    /// `was_intact` means that this replica was not fenced when the proof arrived. If a rollback is already known, such
+    /// a proof shows a further rollback, so the fencing is repeated. Other proofs are then ignored.
     pub(crate) fn on_rollback_detected(&mut self, was_intact: bool) {
         if self.evidence == RollbackEvidence::None || was_intact {
             self.evidence = RollbackEvidence::Local;
@@ -138,8 +140,8 @@ pub(crate) fn on_created<S: Environment>(
     }
 }
 
-/// Called when the shard starts. If group 0 is still fenced from an earlier run of the process, lost replicas may yet
-/// be created again, so all creations are doubted.
+/// Called when the shard starts. If the local replica of group 0 is still fenced from an earlier run of the process,
+/// lost replicas may yet be created again. So all creations are then doubted.
 pub(crate) fn resume<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let system = groups.get(&GroupId::SYSTEM);
     if system.is_some_and(|it| it.replica.standing() == Standing::Fenced) {

@@ -66,11 +66,12 @@ pub(super) struct EntryFetch {
     pass: FetchPass,
     /// Whether requests go to all members instead of only the leader. Set if the previous pass received no entries.
     asks_all: bool,
-    /// The number of unanswered requests.
+    /// The number of unanswered requests. It is reset to 0 when the latest request times out.
     in_flight: usize,
+    /// The time of the latest request.
     asked_ns: u64,
-    /// The time of the latest progress: entries arrived, or a pass advanced without a request while `asks_all` was
-    /// false.
+    /// The time of the latest progress. The arrival of entries counts as progress. Unless `asks_all` is set, so does a
+    /// step of the pass that finds nothing missing.
     pub(super) advanced_ns: u64,
     /// The log batch that contains the most recently written copies.
     pub(super) stored: Sequence,
@@ -150,15 +151,16 @@ impl Group {
             return StepTiming::Never;
         };
         if now_ns - fetch.advanced_ns > STREAM_TIMEOUT_NS {
-            // Ignore offers for longer than the leader's timeout. The leader then abandons this transfer, and offers
-            // its newest checkpoint.
+            // Ignore the leader's offers of a checkpoint for longer than its own timeout. The leader then abandons this
+            // transfer, and offers its newest checkpoint.
             self.checkpoints.refill_after_ns = now_ns + STREAM_TIMEOUT_NS + 2 * STREAM_REPEAT_NS;
             self.drop_incoming(context);
             return StepTiming::Never;
         }
         let is_late = now_ns - fetch.asked_ns > STREAM_REPEAT_NS;
         fetch.in_flight = if is_late { 0 } else { fetch.in_flight };
-        // Write no copies until the node's manifest names a format that keeps older binaries from opening the log.
+        // Older binaries must not open a log that contains these copies. So wait until the node's on-disk format has
+        // been raised, which locks them out.
         if !context.format.request(decoded.rules()) || fetch.in_flight >= KEPT_READS_MAX {
             return StepTiming::Later;
         }
@@ -235,7 +237,7 @@ impl Group {
         if count < entries.len() {
             incoming.without_space_ns.get_or_insert(now_ns);
         }
-        // If the transfer is abandoned, these copies become garbage, which a sweep must reclaim.
+        // If the transfer is abandoned, these copies become garbage. Request the cleanup that would reclaim them.
         self.request_sweep(context);
     }
 }

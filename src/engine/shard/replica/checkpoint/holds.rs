@@ -2,8 +2,10 @@
 //!
 //! Groups have independent logs, so checkpoints that are taken separately could contain a later write to one group but
 //! lack an earlier write to another. To prevent that, each leader *holds*: it appends a checkpoint entry `C`, and then
-//! appends nothing until the operator's backup command releases the hold. The leader also reserves a *pin*, which keeps
-//! the checkpoint available for the backup. One execution of the backup command is called a *run*.
+//! appends nothing until the operator's backup command releases the hold.
+//!
+//! One execution of the backup command is called a *run*. For each run, the leader reserves a *pin*, which keeps the
+//! checkpoint available for download.
 //!
 //! ```text
 //!   group a   ── Hold: appends C ── committed ────────┬── Release ── quorum responds ──> Unbroken
@@ -58,7 +60,7 @@ pub(super) enum HoldProof {
     /// The release has not arrived yet.
     Held,
     /// The log still ended at the checkpoint entry when the release arrived. A quorum has yet to confirm the
-    /// leadership, for which this read was started.
+    /// leadership. The value identifies the ReadIndex request that asks for this confirmation.
     Confirming(ReadId),
     Unbroken,
 }
@@ -133,7 +135,7 @@ pub(crate) fn on_hold_step<S: Environment>(
     context.send_answer::<HoldStep>(to, &HoldAnswer::Stages(stages))
 }
 
-/// Reports the estimated sizes of the groups' next checkpoints, and the capacity that is left for them. The response is
+/// Reports the estimated sizes of the groups' next checkpoints, and the remaining disk space and pins. The response is
 /// sent later, because the free disk space is queried in the background.
 fn measure_space<S: Environment>(
     groups: &Groups,
@@ -158,6 +160,7 @@ fn measure_space<S: Environment>(
     }));
 }
 
+/// Ends the run's holds, and removes its pins, in the groups that the request names.
 fn drop_run<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -262,6 +265,7 @@ impl Group {
         HoldStage::Appended
     }
 
+    /// Returns whether this replica still leads in the term of `at`.
     fn leads_since(&self, at: Position) -> bool {
         self.is_leading() && self.replica.term() == at.term
     }
@@ -307,7 +311,7 @@ impl Group {
         }
     }
 
-    /// Advances the proof by one step. Returns `HoldStage::Lost` with the reason as the error if the hold is broken.
+    /// Advances the proof by one step. Fails with `HoldStage::Lost` if the hold is broken.
     fn advance_hold_proof<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -338,6 +342,7 @@ impl Group {
         }
     }
 
+    /// Returns the progress of the checkpoint that `run` is waiting for, and restarts the timeout of its pin.
     fn stage_of_pin<S: Environment>(&self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
         let key: PinKey = (self.id(), run);
         let Some(pin) = context.pins.get_mut(key) else {

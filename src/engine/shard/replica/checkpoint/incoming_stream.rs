@@ -51,12 +51,13 @@ impl StreamNumber {
 /// A stream that is being received. Each chunk is written to the log when it arrives.
 pub(super) struct IncomingStream {
     pub(super) number: StreamNumber,
+    /// The log position of the checkpoint.
     pub(super) at: Position,
     pub(super) offer: StreamOffer,
     pub(super) stage: ReceiveStage,
     pub(super) source: StreamSource,
-    /// The fetch of the log entries that the machine keeps as part of the received state. Set after decoding if there
-    /// are such entries, until the local log is known to have them all.
+    /// The progress of fetching the checkpoint's *kept entries*: log entries that are part of the state, but that the
+    /// checkpoint only lists. `None` before decoding, and when none of them is left to fetch.
     pub(super) fetch: Option<EntryFetch>,
     /// The number of the next chunk to store.
     pub(super) next: u32,
@@ -64,14 +65,14 @@ pub(super) struct IncomingStream {
     requested: u32,
     /// The hash of the chunks that were stored so far.
     hash: Xxh3,
-    /// The hash of the chunks that an operator has sent. It excludes chunk 0, the preamble, which this replica creates
-    /// itself.
+    /// The hash of the chunks that an operator has sent. It excludes chunk 0, which describes the group and which this
+    /// replica creates itself.
     sent_hash: Xxh3,
     /// The total size of the chunks that were stored so far.
     stored_bytes: u64,
     /// The time at which the latest chunk was stored.
     stored_ns: u64,
-    /// The time of the latest call of `ask_again`.
+    /// The time of the latest retry, or of the start of the stream.
     asked_ns: u64,
     /// The time since which the stream has been blocked by a lack of space.
     pub(super) without_space_ns: Option<u64>,

@@ -24,8 +24,8 @@ impl Group {
         if self.is_loading() || self.replica.role() != Role::Follower {
             return;
         }
-        // Wait until the node's manifest names a format that keeps older binaries from opening the log, if they could
-        // not read this configuration or state.
+        // Older binaries may be unable to read this configuration or state. If so, wait until the node's on-disk format
+        // has been raised, which locks them out.
         let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
         if matches!(stage, Some(ReceiveStage::Decoded(it)) if !context.format.request(it.rules())) {
             return;
@@ -59,8 +59,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Switches the Raft core to the received checkpoint, and writes the pointer record that makes the checkpoint valid
-    /// in the log.
+    /// Switches the Raft core to the received checkpoint. Then writes the checkpoint's final record, the *pointer*,
+    /// which makes the stored chunks valid.
     fn switch_to_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -80,19 +80,21 @@ pub(crate) use sending::lacks_replicating_quorum;
 #[derive(Default)]
 pub(crate) struct Checkpoints {
     writing: Option<Box<CheckpointWrite>>,
-    /// The index of the newest complete checkpoint, or zero if there is none. `newest_bytes` is its size.
+    /// The index of the newest complete checkpoint, or zero if there is none.
     newest: Index,
+    /// The size of the newest complete checkpoint.
     newest_bytes: u64,
-    /// The size that the latest attempt had reached when it was abandoned for lack of space, plus one chunk. Zero once
-    /// a later checkpoint has been written.
+    /// If an attempt to write a checkpoint ran out of space: the size that it had reached, plus one chunk. Zero once a
+    /// later checkpoint has been written.
     abandoned_bytes: u64,
     /// The state size that the machine reported for an abandoned attempt, if the checkpoint turned out to be larger.
     abandoned_state_bytes: Option<u64>,
     /// The state size that the machine reported for the newest checkpoint. `None` if that checkpoint was received, or
     /// recovered from disk.
     newest_state_bytes: Option<u64>,
-    /// Whether the checkpoint or `created` record that a restart would load records the current machine version and
-    /// rules (the cluster version). Under `Rules::FIRST`, no versions are recorded.
+    /// Whether a restart would find the current machine version and cluster version on disk. It reads them from the
+    /// newest checkpoint, or else from the record of the replica's creation. The first cluster version, `Rules::FIRST`,
+    /// records neither.
     is_versioned: bool,
     /// Whether a checkpoint is wanted although none is due, usually because this group prevents the log from freeing a
     /// segment. The next run of the housekeeping task clears the flag.
@@ -120,8 +122,8 @@ pub(crate) struct CheckpointTriggers {
     peak_bytes: u64,
     /// Whether the state is much smaller than `peak_bytes` (see `on_size`).
     has_shrunk: bool,
-    /// Whether the machine has stopped, and the checkpoint that the leader last offered is older than the entry that
-    /// stopped it.
+    /// Whether this replica needs a newer checkpoint from its leader. It does if its machine has stopped at an entry
+    /// that the offered checkpoint does not include.
     needs_newer_state: bool,
 }
 
@@ -152,13 +154,13 @@ pub(crate) struct OutgoingStreams {
     backoffs: StreamBackoffs,
     /// Whether a member needs a new checkpoint, either to receive it or to free space in its own log.
     is_checkpoint_wanted: bool,
-    /// The heartbeat round that notifies the members that the latest checkpoint entry is committed. Members respond
-    /// before they apply that entry, so a request for a checkpoint in a response up to this round is already satisfied.
+    /// The heartbeat round that tells the members that the latest checkpoint entry is committed. A member responds to
+    /// that round before it applies the entry. So the leader ignores requests for a checkpoint in responses up to this
+    /// round.
     served_round: Option<Round>,
 }
 
-/// The checkpoint state that all groups of a shard share: the limits on encoding and decoding threads, and two
-/// counters.
+/// The checkpoint bookkeeping that all groups of a shard share.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointWorkers {
     encoders: WorkerLimit,
@@ -231,7 +233,7 @@ impl Checkpoints {
         self.newest_bytes.max(self.abandoned_bytes)
     }
 
-    /// Creates the state of a replica that has no checkpoint. Such a replica restarts from its `created` record.
+    /// Creates the bookkeeping for a replica that has no checkpoint.
     pub(crate) fn new(is_versioned: bool) -> Self {
         Self {
             is_versioned,
@@ -239,8 +241,8 @@ impl Checkpoints {
         }
     }
 
-    /// Records that the group's rules (the cluster version) or its machine version may have been raised. Until the next
-    /// checkpoint, a restart needs a binary that still supports the old versions.
+    /// Records that the group's cluster version or machine version may have been raised. Until the next checkpoint, a
+    /// restart needs a binary that still supports the old versions.
     pub(crate) fn on_versions_raised(&mut self) {
         self.is_versioned = false;
         if let Some(writing) = &mut self.writing {
@@ -249,7 +251,7 @@ impl Checkpoints {
     }
 
     /// Records the checkpoint from which the replica was recovered at startup, or which it has installed. `newest` is
-    /// zero if the replica was recovered from its `created` record.
+    /// zero if the replica had no checkpoint at startup.
     pub(crate) fn on_restored(&mut self, newest: Index, bytes: u64) {
         self.newest = newest;
         self.newest_bytes = bytes;
@@ -299,8 +301,8 @@ impl Group {
         self.checkpoints.newest_bytes + self.kept.live_at_checkpoint().bytes()
     }
 
-    /// Ignores offers of a checkpoint for `STREAM_UNREADABLE_RETRY_NS`. Called after a failure that another replica's
-    /// state would only repeat.
+    /// Ignores offers of a checkpoint for `STREAM_UNREADABLE_RETRY_NS`. Called after a failure that would recur with
+    /// the next checkpoint.
     pub(crate) fn delay_refill<S: Environment>(&mut self, context: &ShardContext<S>) {
         self.checkpoints.refill_after_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS;
     }

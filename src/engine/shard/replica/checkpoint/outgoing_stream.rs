@@ -22,11 +22,12 @@ pub(super) struct OutgoingStream {
     pub(super) at: Position,
     /// The checkpoint, pinned so that the log does not free its chunks. `None` once the member has installed it.
     pub(super) checkpoint: Option<PinnedCheckpoint>,
-    /// The log entries that the machine keeps as part of the checkpoint's state (its *kept entries*). They are retained
-    /// for the member too.
+    /// The log entries that the machine keeps as part of the checkpoint's state (its *kept entries*). The leader
+    /// retains them until the stream ends.
     pub(super) live: LiveSet,
-    /// The number of the next chunk to send. The member has requested the chunks up to `end`, exclusive.
+    /// The number of the next chunk to send.
     next_chunk: u32,
+    /// The exclusive end of the range of chunks that the member last requested.
     end: u32,
     /// Whether a chunk is being read from disk, or the stream is waiting for the rate limiter or for a free read slot.
     pub(super) is_waiting: bool,
@@ -42,7 +43,7 @@ pub(super) struct OutgoingStream {
     /// The time of the member's latest request. A member that has all chunks sends empty requests until it has
     /// installed them.
     pub(super) asked_ns: u64,
-    /// The highest value that `end` has had, or its value in the latest empty request.
+    /// The highest value of `end` so far. An empty request resets it to the current `end`.
     furthest: u32,
     /// The time at which the member last requested chunks beyond `furthest`, or sent an empty request.
     advanced_ns: u64,
@@ -58,8 +59,9 @@ pub(super) struct OutgoingStream {
 /// Tracks whether a member that has installed the checkpoint is getting closer to the commit index.
 #[derive(Debug, Default)]
 struct LagTrend {
-    /// The time of the latest sample. `missing` is the number of committed entries that the member lacked then.
+    /// The time of the latest sample.
     compared_ns: u64,
+    /// The number of committed entries that the member lacked at the latest sample.
     missing: u64,
     is_not_shrinking: bool,
 }
@@ -128,11 +130,11 @@ impl OutgoingStream {
         is_due
     }
 
-    /// Returns whether a newer checkpoint may replace the checkpoint of this stream.
+    /// Returns whether a newer checkpoint may replace the checkpoint of this stream. That is allowed in two cases:
     ///
-    /// It may if the member has not requested any chunk. It also may if the member has stopped requesting, and the
-    /// state has kept entries. The member does not lose the kept entries that it has already received, and a newer
-    /// state may need less space.
+    /// * The member has not requested any chunk.
+    /// * The member has stopped requesting, and the state has kept entries. The member does not lose the kept entries
+    ///   that it has already received, and a newer state may need less space.
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let has_broken_off = now_ns - self.asked_ns >= STREAM_NO_SPACE_TIMEOUT_NS;
         !self.is_accepted || (has_broken_off && self.live.count() > 0)

@@ -2,8 +2,9 @@
 //!
 //! Downloading a checkpoint (a snapshot of a group's state) takes time, and the log normally frees a checkpoint once
 //! there is a newer one. A *pin* prevents that. It also retains the checkpoint's *live set*: the log entries that the
-//! state machine keeps as part of that state. Each pin belongs to one *run*, which is one execution of the operator's
-//! backup command.
+//! state machine keeps as part of that state.
+//!
+//! Each pin belongs to one *run*, which is one execution of the operator's backup command.
 //!
 //! ```text
 //!   reserved ──> `Checkpoint` entry is applied ──> checkpoint is written and pinned ──> downloaded ──> Release
@@ -197,6 +198,8 @@ impl Group {
         answer.map_or(Ok(()), |it| context.send_answer::<BackupStep>(to, &it))
     }
 
+    /// Handles a request to pin a checkpoint. The backup repeats the request until the checkpoint is written and
+    /// durable.
     fn pin<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -229,8 +232,8 @@ impl Group {
         Err(NOT_READY)
     }
 
-    /// Reserves a pin for this leader's next checkpoint. If the run already has a pin, refreshes it instead, and moves
-    /// a `PinTarget::After` from an earlier term to the end of the log.
+    /// Reserves a pin for this leader's next checkpoint. If the run already has a pin, restarts its timeout instead. A
+    /// `PinTarget::After` from an earlier term is then moved to the current end of the log.
     fn reserve_pin_after_log<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -27,10 +27,10 @@ pub(super) struct PinReader {
     is_reading: bool,
     /// The kept entries that the last read could not load, and that have yet to be requested from the other members.
     unreadable: Vec<EntryId>,
-    /// The first entry that the last read could not load, and the time since which it has been the first.
+    /// The lowest entry that the last read could not load, and the time at which the wait for that entry began.
     awaited: Option<(EntryId, u64)>,
-    /// The log batch that must be covered before the read is retried, set once a copy of `awaited` has arrived. A batch
-    /// is *covered* when it is durable, and a later durable batch records that fact.
+    /// Set once a copy of `awaited` has arrived: the log batch to wait for before the read is retried. The wait ends
+    /// when the batch is *covered*, which means that it is durable and a later durable batch records that fact.
     relocated: Option<Sequence>,
 }
 
@@ -38,8 +38,8 @@ pub(super) struct PinReader {
 #[derive(Clone, Copy)]
 pub(super) enum BackupPiece {
     Chunk(u32),
-    /// The kept entries that follow the given operation and index in the checkpoint's list, as many as fit into one
-    /// response.
+    /// As many kept entries as fit into one response. The checkpoint lists its kept entries by operation and index, and
+    /// the read starts after the given pair.
     Entries(OperationId, Index),
 }
 
@@ -54,8 +54,8 @@ impl PinReader {
 }
 
 impl Group {
-    /// Starts to read `piece` from disk, and returns `None`. Returns a response that ends the backup run instead if the
-    /// pin is gone, or if an unreadable entry could not be fetched in time.
+    /// Starts to read `piece` from disk, and returns `None`. If the pin is gone, or an unreadable entry could not be
+    /// fetched in time, returns a response that ends the backup run.
     pub(super) fn read_pinned<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

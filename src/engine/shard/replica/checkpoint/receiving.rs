@@ -70,8 +70,8 @@ impl Group {
         }
     }
 
-    /// Returns whether this replica has applied nothing, and cannot start from the first log entry with the information
-    /// that it was created with. Such a replica needs a checkpoint.
+    /// Returns whether this replica needs a checkpoint to get started. It does if it has applied nothing, and was
+    /// created without the information that replaying the log from its first entry requires.
     fn awaits_state(&self) -> bool {
         let own = self.replica.number();
         let has_all = self.identity.description().can_replay_from_start(own);
@@ -85,8 +85,8 @@ impl Group {
         at: Position,
         offer: StreamOffer,
     ) {
-        // Wait until the node's manifest names a format that keeps out older binaries, which must not open a log that
-        // contains a received checkpoint.
+        // Older binaries must not open a log that contains a received checkpoint. So wait until the node's on-disk
+        // format has been raised, which locks them out.
         if !context.format.request(Rules::HEALING) {
             return;
         }
@@ -145,8 +145,8 @@ impl Group {
         context.housekeeping.add(self.id());
     }
 
-    /// Returns whether an offered state of `bytes` bytes may fit into memory. Unloads the current state first if it is
-    /// large or memory is short, so that the node need not hold both states.
+    /// Tries to free memory for an offered state of `bytes` bytes, and returns whether the stream may start. Unloads
+    /// the current state if it is large or memory is short, so that the node need not hold both states.
     fn make_memory_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -193,9 +193,9 @@ impl Group {
     /// A full log accepts no entries, so in two cases only a newer state can free space:
     ///
     /// * The machine keeps many log entries as part of its state. Without new entries, the replica cannot learn that
-    ///   these are no longer needed. Their size must exceed `bytes` by more than a segment.
-    /// * The replica cannot apply its entries, and so cannot discard them, because its machine is unloaded or it does
-    ///   not know that they are committed. The state must fit into half a segment.
+    ///   the old ones are no longer needed. The reserve may be used if they exceed `bytes` by more than a log segment.
+    /// * The replica cannot apply its entries, and so cannot discard them. Either its machine is unloaded, or it does
+    ///   not know that they are committed. The reserve may be used if the incoming state fits into half a segment.
     pub(super) fn may_use_reserve_for<S: Environment>(
         &self,
         context: &ShardContext<S>,

@@ -1,8 +1,8 @@
 //! Releases (discards) the log entries that a checkpoint has replaced, and finds the groups that should take a
 //! checkpoint to free disk space.
 //!
-//! A member that is behind still needs old entries, so they are normally retained until they are durable on every
-//! member. But an absent member must not fill the disks of the others. So the entries are released anyway if they take
+//! A member that is behind still needs old entries, so they are normally retained until the other members have them on
+//! disk. But an absent member must not fill the disks of the others. So the entries are released anyway if they take
 //! much more space than the checkpoint, or if disk space is short. The leader then sends that member the checkpoint
 //! instead.
 
@@ -48,8 +48,8 @@ impl Group {
             true => covered,
             false => stable,
         };
-        // Even an entry up to the stable index, which the members have on disk, may be missing on a new member that is
-        // receiving a checkpoint.
+        // The members that the group waits for have the entries up to `stable` on disk. But a new member that is still
+        // receiving a checkpoint may need even those entries.
         let streamed = self.oldest_streamed_index().unwrap_or(covered);
         let to = covered.min(waited_for).min(streamed);
         let to = to.min(self.machine.host.applied_index());
@@ -65,9 +65,11 @@ impl Group {
         }
     }
 
-    /// Returns whether this replica should release entries although some members lack them. That is the case if the
-    /// entries exceed the normal allowance. It is also the case if they occupy log segments while disk space is short,
-    /// or while the group uses a damaged segment. Always returns `false` before the cluster version `Rules::HEALING`.
+    /// Returns whether this replica should release entries although some members lack them. From the cluster version
+    /// `Rules::HEALING` on, it should in two cases:
+    ///
+    /// * The entries exceed the normal allowance.
+    /// * The entries occupy log segments, and either disk space is short or the group uses a damaged segment.
     fn stops_waiting_for_members<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if context.versions.rules() < Rules::HEALING {
             return false;
@@ -140,6 +142,7 @@ impl Leader<'_> {
 }
 
 impl Checkpoints {
+    /// Classifies the lag, given that `held` log segments are retained for members that are behind.
     fn lag_of<S: Environment>(
         &self,
         context: &ShardContext<S>,

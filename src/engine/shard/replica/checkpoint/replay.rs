@@ -47,8 +47,8 @@ impl StoredReplica {
         &self.base.created.machine
     }
 
-    /// Returns the index of the entry that created this group in group 0 (the metadata group), and the group's stamp.
-    /// The stamp distinguishes groups that were given the same id.
+    /// Returns the identity of the group's creation: the index of the creating entry in the log of the metadata group,
+    /// and a stamp. The stamp distinguishes groups that were given the same id.
     pub fn origin(&self) -> (Index, Stamp) {
         self.base.description.origin()
     }
@@ -111,8 +111,8 @@ impl Replay {
         }
     }
 
-    /// Checks whether an entry instructs the machine to skip a callback of an earlier entry, and if so notifies the
-    /// host. Call this for all entries before applying any of them.
+    /// Looks ahead for a skip entry, by which an operator makes the machine omit a callback of an earlier entry. If
+    /// `record` is such an entry, notifies the host. Call this for all entries before applying any of them.
     pub fn preview(&mut self, record: &RecordView<'_>) {
         let input = record
             .entry()

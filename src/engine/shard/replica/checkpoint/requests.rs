@@ -12,20 +12,22 @@ use margay_raft::{EntryKind, MemberProgress, Position, Round};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 
 impl Group {
-    /// Returns whether a checkpoint is needed to record the group's current machine version and rules (the cluster
-    /// version). Without it, a restart would begin with older versions, or with those of whichever binary runs then.
+    /// Returns whether a checkpoint is needed to record the group's current machine version and cluster version
+    /// (`Rules`). Without it, a restart would begin with older versions, or with those of whichever binary runs then.
     pub(crate) fn needs_versioned_checkpoint(&self) -> bool {
         self.machine.host.rules() > Rules::FIRST
             && !self.checkpoints.is_versioned
             && self.id() != GroupId::SYSTEM
     }
 
-    /// Returns whether a leader should propose a checkpoint.
+    /// Returns whether a leader should propose a checkpoint. It should if none is being written, and one of these
+    /// holds:
     ///
-    /// A checkpoint is due if the log has grown enough, a skip entry was applied (see `skip`), the state has shrunk, or
-    /// the versions must be recorded. `holds_space` requests a checkpoint regardless, typically because this group
-    /// prevents a log from freeing space. That helps even without new entries, because the old checkpoint itself may
-    /// occupy the space.
+    /// * The log has grown enough, or the state has shrunk.
+    /// * The machine has applied an operator's instruction to skip a failing callback.
+    /// * The versions must be recorded.
+    /// * `holds_space` is set, typically because this group prevents a log from freeing space. A checkpoint then helps
+    ///   even without new entries, because the old checkpoint itself may occupy the space.
     pub(crate) fn wants_checkpoint(&self, holds_space: bool) -> bool {
         let trigger_bytes = self
             .checkpoints
@@ -37,14 +39,12 @@ impl Group {
         self.checkpoints.writing.is_none() && (holds_space || is_due)
     }
 
-    /// Sets whether this follower asks its leader for a checkpoint.
+    /// Sets whether this follower asks its leader for a checkpoint. It asks in two cases:
     ///
-    /// The follower asks if `holds_space` is set, typically because this group prevents the local log from freeing
-    /// space. The leader cannot know that, because its own log is shared with other groups, and may have plenty of
-    /// space. A follower that is behind or whose machine has stopped does not ask for this reason. It has not taken the
-    /// earlier checkpoints, so another would not help.
-    ///
-    /// A follower whose machine has stopped does ask if it needs a checkpoint that includes the entry that stopped it.
+    /// * `holds_space` is set, and the follower is able to take a checkpoint: it is up to date, its machine is running,
+    ///   and it is not writing a checkpoint already. `holds_space` typically means that this group prevents the local
+    ///   log from freeing space. The leader cannot know that, because its own log may have plenty of space.
+    /// * The follower's machine has stopped, and it needs a checkpoint that includes the entry that stopped it.
     pub(super) fn ask_for_checkpoint(&mut self, holds_space: bool) {
         let is_current = self.machine.host.applied_index() == self.replica.commit_index()
             && !self.is_rebuilding();
@@ -56,11 +56,11 @@ impl Group {
     }
 
     /// Takes a checkpoint without a `Checkpoint` entry, if waiting for such an entry would not work. Called when this
-    /// group prevents the log from freeing space.
+    /// group prevents the log from freeing space. There are two cases:
     ///
-    /// There are two cases. If the log is full, it could not store the entry, but it has a reserve for the checkpoint
-    /// itself. If the group uses a damaged log segment, it should not wait for an election, a leadership transfer or a
-    /// pending housekeeping entry.
+    /// * The log is full. It could not store the entry, but it has a reserve for the checkpoint itself.
+    /// * The group uses a damaged log segment, and the entry would be delayed by an election, a leadership transfer or
+    ///   another entry that the leader must apply first.
     pub(super) fn force_local_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let applied = self.machine.host.applied_index();
         let waits = self.as_leader().is_some_and(|leader| {
@@ -102,10 +102,10 @@ impl Group {
     }
 
     /// Returns whether a checkpoint that would only free space should be postponed, because the machine has overdue
-    /// timers.
+    /// timers. The first postponement starts a time limit.
     ///
-    /// The checkpoint would write data that the timers are about to delete. It would also force each timer to copy the
-    /// part of the frozen state that it changes, just when the CPU core is busiest.
+    /// The checkpoint would write data that the timers are about to delete. Also, the state is copy-on-write during a
+    /// checkpoint, so each timer would have to copy the part that it changes, just when the CPU core is busiest.
     pub(super) fn delay_checkpoint<S: Environment>(&mut self, context: &ShardContext<S>) -> bool {
         let now = self.machine.host.log_time();
         let has_backlog = self.machine.host.tick_due().is_some_and(|due| due <= now);

@@ -87,8 +87,8 @@ impl Group {
         Ok(self.restore_stage())
     }
 
-    /// Notifies the Raft core and a newly created machine host that the group began with a backup. Does nothing for
-    /// other groups.
+    /// If the group was restored from a backup, tells the Raft core and the newly created state machine so. Does
+    /// nothing for other groups.
     pub(crate) fn apply_seed(&mut self) {
         if let Some(seed) = self.identity.description().seed() {
             self.replica.begin_with_state();
@@ -151,7 +151,8 @@ impl Group {
             _ if self.replica.leader().is_some() => RestoreStage::Filled,
             (None | Some((StreamSource::Leader, ..)), _) => RestoreStage::Empty,
             (Some((StreamSource::OperatorDone, ..)), _) => RestoreStage::Filled,
-            // Chunk 0 in the log is the preamble, so the operator's chunk numbers are lower by one.
+            // Chunk 0 in the log is the preamble that `begin_restore` adds, so the operator's chunk numbers are lower
+            // by one.
             (Some((StreamSource::Operator, ReceiveStage::Receiving, next)), _) => {
                 RestoreStage::WantsChunk(next.saturating_sub(1))
             }
@@ -192,8 +193,7 @@ impl Group {
         self.step(context, |core, effects| {
             core.expect_first_state(at, effects)
         });
-        // The hash and the effect chain (the running hash of the machine's outputs) are filled in once the whole state
-        // has arrived.
+        // The two hashes are filled in once the whole state has arrived.
         let offer = StreamOffer {
             chunks: chunks.saturating_add(1),
             bytes: bytes.saturating_add(preamble.len() as u64),
@@ -257,14 +257,14 @@ impl Group {
         context.fail_on_error(written);
         if count > 0 {
             fetch.stored = context.log.newest();
-            // If the restore is abandoned, these copies become garbage, which a sweep must reclaim.
+            // If the restore is abandoned, these copies become garbage. Request the cleanup that would reclaim them.
             self.request_sweep(context);
         }
         (count == entries.len()).then_some(()).ok_or(NOT_READY)
     }
 
     /// Verifies the hash of the chunks that the operator has sent. The state is then treated like a checkpoint from a
-    /// leader: it is installed once the log has all of its kept entries.
+    /// leader: it is installed once the log has all entries that the state refers to.
     fn end_restore<S: Environment>(&mut self, context: &mut ShardContext<S>, hash: u128) {
         if let Some(incoming) = &mut self.checkpoints.incoming {
             if !incoming.was_sent_with(hash) {
@@ -297,8 +297,8 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
     ) -> Result<(), Refusal> {
-        // Wait until the leader's earlier housekeeping entry is applied. It may change the settings, and the settings
-        // that open the group would undo that change.
+        // An entry that the leader appended earlier may also change the settings. Wait until it is applied, because the
+        // settings that open the group would otherwise undo that change.
         if self.may_maintain() && context.format.request(Rules::RESTORING) {
             let settings = self
                 .machine

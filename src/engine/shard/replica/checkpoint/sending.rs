@@ -215,8 +215,8 @@ impl Leader<'_> {
         self.routing().send_stream(context, to, at, offer);
     }
 
-    /// Handles a member's request for chunks of the checkpoint at `at`. If the member has no stream for that checkpoint
-    /// but needs a state, schedules a new offer.
+    /// Handles a member's request for chunks of the checkpoint at `at`. If no stream of that checkpoint exists, but the
+    /// member needs a checkpoint, schedules a new offer.
     pub(super) fn on_chunks_wanted<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -274,8 +274,8 @@ impl Leader<'_> {
         // request.
         let is_reached = self.routing().route_for_append(context, to).is_some();
         let group = self.id();
-        // The retained log grows while the stream lasts. So bypass the rate limit if space is short or that log is
-        // long, and also if commits are waiting for a stream.
+        // The retained log grows while the stream lasts. So bypass the rate limit if disk space is short, or if that
+        // log is already long. Also bypass it if the group cannot commit until a voter has its checkpoint.
         let is_urgent = context.log.space_level() > SpaceLevel::Free
             || self.lag(context) > Lag::Usual
             || lacks_replicating_quorum(&self.replica);

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// The default pause between two chunks of a checkpoint that is not urgent. It limits the checkpoint to about 40 MB/s,
-/// which does not disturb client requests. `WorkerLimit::acquire` also uses it as its base polling interval.
+/// to leave disk bandwidth for client requests. `WorkerLimit::acquire` also uses it as its base polling interval.
 pub(super) const CHUNK_PAUSE: Duration = Duration::from_millis(6);
 
 /// The maximum number of workers that run at once under one `WorkerLimit`.

@@ -46,11 +46,16 @@ const WITHOUT_SPACE_NS_MAX: u64 = 5_000_000_000;
 /// A checkpoint that is being written to the log.
 pub(super) struct CheckpointWrite {
     pub(super) at: Position,
+    /// The running hash of the machine's outputs up to `at`.
     pub(super) effect_chain: [u8; 16],
+    /// The index of the configuration that is in force at `at`.
     pub(super) configuration: Index,
+    /// The output of the encoder that has yet to be written.
     pub(super) pieces: VecDeque<EncodedPiece>,
     pub(super) flow: Rc<FlowControl>,
+    /// The hash of the chunks that were written so far.
     pub(super) stream_hash: Xxh3,
+    /// The total size of the chunks that were written so far.
     pub(super) stream_bytes: u64,
     chunks_written: u32,
     /// The estimated size of the complete checkpoint.
@@ -58,8 +63,8 @@ pub(super) struct CheckpointWrite {
     /// The state size that the machine reported when it was frozen, without its kept entries. 0 if the machine reports
     /// no size.
     state_bytes: u64,
-    /// The kept entries at the checkpoint, and the total size of the kept entries that the machine had dropped until
-    /// then.
+    /// The list of kept entries at the checkpoint, and the total size of the entries that the machine had stopped
+    /// keeping by then.
     kept: (LiveSet, u64),
     /// The time since which the log has had no space for the next piece.
     pub(super) without_space_ns: Option<u64>,
@@ -75,7 +80,8 @@ impl Group {
     }
 
     /// Returns whether the group can take a checkpoint that is expected to fit into `bytes_max` bytes. The machine must
-    /// be running and have its kept entries, and the group must not be receiving a checkpoint or writing a large one.
+    /// be running, and must have loaded its kept entries. The group must not be receiving a checkpoint, or writing a
+    /// large one.
     pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
         let bytes = self.checkpoints.bytes();
         let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
@@ -85,9 +91,9 @@ impl Group {
             && (bytes <= bytes_max || self.has_shrunk_to(bytes_max))
     }
 
-    /// Returns whether the state size that the machine reports, plus the cached command outputs, is at most half of
-    /// `bytes_max`. If an abandoned checkpoint showed that the machine reports too little, the reported size must also
-    /// have halved since then.
+    /// Returns whether the state has become small enough for `bytes_max`. The size that the machine reports, plus the
+    /// cached command outputs, must be at most half of that limit. If an abandoned checkpoint showed that the machine
+    /// reports too little, the reported size must also have halved since then.
     fn has_shrunk_to(&self, bytes_max: u64) -> bool {
         let before = self.checkpoints.abandoned_state_bytes;
         self.reported_residual_bytes().is_some_and(|reported| {
@@ -258,9 +264,9 @@ impl Group {
         }
     }
 
-    /// Returns whether disk space is short, and the rest of the checkpoint that is being written is not expected to
-    /// fit. Continuing would use up the log's reserve in vain, and no group on the shard could renew a session
-    /// meanwhile.
+    /// Returns whether disk space is short, and the rest of the current checkpoint is not expected to fit. Continuing
+    /// would use up the log's reserve of disk space in vain. The shard's groups need that reserve, for example to renew
+    /// sessions.
     fn would_waste_reserve<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (left_bytes, known) = (context.log.bytes_left_with_reserve(), &self.checkpoints);
         // Only an earlier large checkpoint shows how the size that the machine reports relates to the encoded size.

@@ -22,6 +22,7 @@ pub(super) struct KeptRequests {
     /// The requests whose reads have not started. Each has the peer and the envelope for the response, and the
     /// requested entries.
     waiting: VecDeque<((PeerId, Envelope), Vec<EntryId>)>,
+    /// The number of disk reads in flight.
     reads: usize,
 }
 
@@ -55,7 +56,8 @@ impl Group {
     }
 }
 
-/// Handles a peer's message about kept entries: a request, a response, or a report on the progress of a rebuild.
+/// Handles a peer's message about kept entries: a request, a response, or a report of how many of them the peer has
+/// loaded into its machine.
 ///
 /// The same frame kind carries the messages about repacking (rebuilding a machine to defragment its memory). Such a
 /// message is returned, so that the caller can pass it to `repacking`.
@@ -108,9 +110,9 @@ pub(super) fn step_kept_requests<S: Environment>(
         let Some(holder) = groups.get(&group) else {
             continue;
         };
-        // While a member fetches a state, the log after that state's checkpoint is retained and grows. So the rate
-        // limit is ignored if space is short, if the retained log is long, or if commits wait for a member to receive
-        // the state.
+        // While a member fetches the entries of a checkpoint, the log after that checkpoint is retained and grows. So
+        // bypass the rate limit if disk space is short, or if that log is already long. Also bypass it if the group
+        // cannot commit until a voter has its checkpoint.
         let is_urgent = log.space_level() > SpaceLevel::Free
             || log.segments_for_members(group) > LAG_SEGMENTS_MIN
             || lacks_replicating_quorum(&holder.replica);

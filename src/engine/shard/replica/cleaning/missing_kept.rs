@@ -1,14 +1,14 @@
-//! Fetches the kept entries that a replica cannot read from the other members, and reports which ones are lost.
+//! Asks the other members for the kept entries that a replica cannot read, and reports which of them are lost.
 //!
-//! A kept entry is a log entry that the state machine retains as part of its state. After a restart, a *rebuild* passes
-//! the entries of the newest checkpoint's *live set* (its list of kept entries) to the machine again. The rebuild
-//! cannot finish if one of them is damaged, but any member may have an intact copy:
+//! A kept entry is a log entry that the state machine retains as part of its state. A checkpoint only lists these
+//! entries, in its *live set*. After a restart, a *rebuild* reads them from the log and passes them to the machine
+//! again. The rebuild cannot finish if one of them is damaged, but any member may have an intact copy:
 //!
 //! ```text
 //!   unreadable ──> missing ── all members are asked, repeatedly ──> a member sends it ──> written to the log
 //! ```
 //!
-//! This works without a leader. An entry that no member has stays missing until the machine releases it.
+//! This works without a leader. An entry that no member has stays missing until the machine no longer keeps it.
 
 use crate::limits::{
     HOUSEKEEPING_TICKS, KEPT_IDS_MAX, KEPT_REPAIR_TIMEOUT_NS, RELOCATION_SLOTS_PER_STEP,
@@ -30,14 +30,15 @@ use std::collections::BTreeSet;
 pub(super) struct MissingKept {
     ids: BTreeSet<EntryId>,
     /// The start of the timeout after which the missing entries count as lost. The timeout restarts when an entry
-    /// arrives or the search finds another missing one, and while the first two rounds are being sent.
+    /// arrives, and when `search_missing` finds another missing entry. During the first two rounds, it also restarts
+    /// with each request but the round's last.
     since_ns: u64,
     /// The earliest time of the next request.
     next_request_ns: u64,
     /// The entry with which the current round continues.
     next: EntryId,
-    /// The number of rounds that have ended since an entry last arrived, or was found missing by the search. The first
-    /// of these rounds may have begun before that, and so may be incomplete.
+    /// The number of rounds that have ended since an entry last arrived, or was added by `search_missing`. The first of
+    /// these rounds may have begun earlier, and so may be incomplete.
     rounds: u32,
     /// The index up to which `search_missing` has checked the live set for entries that the log lacks.
     searched: Index,
@@ -124,8 +125,8 @@ impl Group {
 
     /// Checks the next part of the live set, and marks the entries that the log lacks as missing.
     ///
-    /// A rebuild does not read past the first missing entry, so it would not discover later ones. But the members must
-    /// have been asked for those too, before an operator gives up any entry.
+    /// A rebuild stops at the first missing entry, so it would not discover all later ones. But the members must be
+    /// asked for those too, before an operator accepts the loss of any entry.
     fn search_missing<S: Environment>(&mut self, context: &ShardContext<S>) {
         let (group, mut missing) = (self.id(), std::mem::take(&mut self.kept.missing));
         let remaining = self.kept.live_at_checkpoint().from(missing.searched.next());
@@ -146,8 +147,8 @@ impl Group {
             .then(|| Notice::of_lost_entries(self.id(), &lost))
     }
 
-    /// Requests the next part of the missing entries from the other members, if a request is due. Forgets the entries
-    /// of that part which are no longer needed.
+    /// Requests the next part of the missing entries from the other members, if a request is due. Entries in that part
+    /// that are no longer needed are removed from the set instead.
     pub(super) fn ask_for_missing_kept<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -54,11 +54,11 @@ const STEP_PAUSE: Duration = Duration::from_millis(1);
 pub(crate) enum StepTiming {
     /// No further step is needed.
     Never,
-    /// When a read or a message arrives, or at the next periodic housekeeping.
+    /// The next step is due when a read or a message arrives, or at the next periodic housekeeping.
     Later,
-    /// After `STEP_PAUSE`.
+    /// The next step is due after `STEP_PAUSE`.
     Soon,
-    /// In the next turn (iteration of the shard's event loop).
+    /// The next step is due in the next iteration of the shard's event loop.
     Now,
 }
 
@@ -147,8 +147,11 @@ impl<S: Environment> ShardContext<S> {
     }
 }
 
-/// Called periodically to find the work that no event triggers. Sweeps after a pinned checkpoint was given up, lets
-/// rebuilding replicas hand over leadership and report their progress, and chooses a segment to empty.
+/// Called periodically to do the work that no event triggers:
+///
+/// * Requests a sweep if an old checkpoint is no longer retained for a transfer or a backup.
+/// * Lets replicas that are rebuilding their machines hand over leadership, and report their progress.
+/// * Chooses a segment whose live entries are to be copied out.
 pub(crate) fn maintain_kept_entries<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -234,8 +237,11 @@ impl Group {
             .max(self.ask_for_missing_kept(context))
     }
 
-    /// Asserts that pending sweeps and rebuilds are scheduled, that the live set has no entry after its checkpoint, and
-    /// that a running machine which lacks kept entries is being rebuilt.
+    /// Asserts that:
+    ///
+    /// * The live set has no entry after its checkpoint.
+    /// * Pending sweeps and rebuilds are scheduled.
+    /// * A running machine that lacks kept entries is being rebuilt.
     pub(crate) fn check_cleaning<S: Environment>(&self, context: &ShardContext<S>) {
         let (group, checkpoint) = (self.id(), self.checkpoints.index());
         let beyond = self

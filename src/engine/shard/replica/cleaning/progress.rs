@@ -1,4 +1,4 @@
-//! Tracks on the leader the progress of members that are fetching kept entries, or rebuilding their machines from them.
+//! Lets the leader track members that are fetching kept entries, or rebuilding their machines from them.
 //!
 //! Kept entries are log entries that a state machine retains as part of its state. While a member fetches them, its log
 //! does not advance. While it rebuilds its machine, it applies nothing. Without this record, the leader would take such
@@ -32,8 +32,8 @@ impl KeptProgress {
         (known.rebuilt_bytes, known.rebuilds_until_ns) = (bytes, now_ns + REPORT_VALID_NS);
     }
 
-    /// Returns whether the member has recently reported a rebuild, after which its machine will apply entries again
-    /// without help.
+    /// Returns whether the member has recently reported that it is rebuilding. Such a member is expected to resume
+    /// applying entries without the leader's help.
     pub(crate) fn is_rebuilding(&self, member: ReplicaNumber, now_ns: u64) -> bool {
         let known = self.0.get(&member);
         known.is_some_and(|it| now_ns < it.rebuilds_until_ns)

@@ -2,8 +2,8 @@
 //!
 //! Kept entries are log entries that a machine retains as part of its state. A checkpoint only lists them, in its *live
 //! set*. So a machine that is restored from a checkpoint is incomplete until each of them has been read from the log
-//! and *reinstated*. That happens after a restart, after receiving another replica's checkpoint, and when a replica
-//! reloads its own checkpoint, for example to skip a failed callback.
+//! and *reinstated* (passed to the machine). That happens after a restart, after receiving another replica's
+//! checkpoint, and when a replica reloads its own checkpoint.
 //!
 //! ```text
 //!   live set ──> read ahead in pieces ──> reinstate, within each turn's time budget ──> the machine applies again
@@ -11,7 +11,8 @@
 //! ```
 //!
 //! A turn is one iteration of the shard's event loop. During a rebuild, the replica votes and stores entries. It
-//! applies nothing, answers no query, takes no checkpoint, and leads only if no other member can.
+//! applies nothing, answers no query and takes no checkpoint. If it is the leader, it tries to hand over to a member
+//! that can apply entries.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS, STREAM_REPEAT_NS};
 use crate::shard::parts::notice::describe_lost;
@@ -34,8 +35,8 @@ use std::collections::VecDeque;
 pub(super) struct Rebuild {
     /// Identifies this attempt, so that reads which were started for an earlier attempt are ignored.
     number: u64,
-    /// The log batch that holds the checkpoint, or the latest entries that a member has sent. Reading waits until this
-    /// batch is *covered*: it is durable, and a later durable batch records that.
+    /// The log batch to wait for before reading. It holds the checkpoint, or the entries that a member sent most
+    /// recently. The wait ends when the batch is *covered*: it is durable, and a later durable batch records that.
     after: Sequence,
     /// The earliest time at which reading is retried, after an entry was found missing.
     retry_ns: Option<u64>,
@@ -71,6 +72,7 @@ impl Rebuild {
 /// Consecutive entries of the live set that are read from disk together.
 #[derive(Debug)]
 struct RebuildPiece {
+    /// The index of the last entry of the piece.
     last: Index,
     /// The entries, or `None` while the read is in flight.
     loaded: Option<LoadedKeptEntries>,

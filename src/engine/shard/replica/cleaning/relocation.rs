@@ -27,21 +27,23 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Relocator {
     source: Option<RelocationSource>,
-    /// The entries that the search has found for the next read. `found_bytes` is their total size.
+    /// The entries that the search has found for the next read.
     found: BTreeMap<GroupId, Vec<EntryId>>,
+    /// The total size of the entries in `found`.
     found_bytes: usize,
     is_reading: bool,
-    /// Whether to choose the next source as soon as the copies from the last one are *covered*: they are durable, and a
-    /// later durable batch records that.
+    /// Whether a source was just emptied. The next source is then chosen as soon as the log has confirmed that the
+    /// copies are durable.
     continues: bool,
     /// The earliest time of the next read, unless the source is urgent.
     next_ns: u64,
-    /// Recent sources, each with the time until which it is not chosen again. If such a segment is still in use, it has
-    /// damaged entries, or the log had no space for its copies.
+    /// Recent sources, each with the time until which it is not chosen again. This avoids retrying at once a segment
+    /// that could not be emptied, for example because it has damaged entries or the log had no space for the copies.
     skipped_until: BTreeMap<SegmentName, u64>,
     /// The groups that were asked to take a checkpoint, so that the entries which they have released need not be
     /// copied.
     awaited_groups: Vec<GroupId>,
+    /// The time at which checkpoints were last requested from `awaited_groups`.
     requested_ns: Option<u64>,
 }
 
@@ -101,8 +103,8 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
     else {
         return;
     };
-    // Unless the source is urgent, wait for pending sweeps. Do not wait for a group that cannot be swept, but copy all
-    // its entries, because later segments may have to stay until this one is freed.
+    // Unless the source is urgent, wait for pending sweeps. A group that cannot be swept is not waited for, and all its
+    // entries are copied. Waiting could keep later segments on disk too, because they may have to outlive this one.
     let is_being_swept = |(id, _): (GroupId, u64)| {
         let group = groups.get(&id).filter(|it| !it.is_set_aside());
         group.is_some_and(|it| it.kept.sweeps.are_pending())
@@ -138,8 +140,8 @@ pub(super) fn step_relocation<S: Environment>(
         }
         context.cleaner.relocator.continues = false;
         if context.log.space_level() > SpaceLevel::Free {
-            // Free the last source now. Otherwise further copies would fill the log to its hard mark, the level at
-            // which even deletions are refused.
+            // Free the emptied source now. Otherwise further copies would fill the log so far that it refuses even
+            // commands that delete data.
             context.log.reclaim_segments();
         }
         choose_source(groups, context);

@@ -1,13 +1,17 @@
 //! Determines which kept entries the log may reclaim.
 //!
 //! A kept entry is a log entry that a state machine retains as part of its state, until the machine *releases* it. Each
-//! checkpoint lists the entries that are kept at its index, in its *live set*. A *sweep* goes through a group's kept
-//! entries in the log, and reclaims those that are in no live set that is still needed.
+//! checkpoint lists the entries that are kept at its index, in its *live set*.
 //!
-//! The needed live sets are that of the newest checkpoint, and those of *pinned* checkpoints, which are retained for a
-//! transfer to a member or for a backup. Entries after the newest checkpoint are not reclaimed. A sweep waits until the
-//! newest checkpoint is *covered*: it is durable, and a later durable batch of the log records that. A sweep also waits
-//! while the replica receives a state from another member.
+//! A *sweep* goes through a group's kept entries in the log, and reclaims all except these:
+//!
+//! * The entries in the live set of the newest checkpoint.
+//! * The entries in the live set of a *pinned* checkpoint, which is retained for a transfer to a member or for a
+//!   backup.
+//! * The entries between the newest checkpoint and the end of the log.
+//!
+//! A sweep waits until the newest checkpoint is *covered*: it is durable, and a later durable batch of the log records
+//! that. A sweep also waits while the replica receives a checkpoint.
 
 use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER_STEP};
 use crate::shard::parts::Environment;
@@ -38,12 +42,14 @@ pub(super) struct Sweeps {
     is_wanted: bool,
     /// The indexes of the older checkpoints that were pinned when `sweep_if_unpinned` last ran.
     pinned: Vec<Index>,
-    /// Until this time, sweeps are postponed if the log has entries from an interrupted state transfer and enough free
-    /// space. The next attempt at the transfer then need not fetch those entries again.
+    /// The time until which an interrupted transfer of a checkpoint may still resume. Until then, sweeps wait if the
+    /// log holds entries from that transfer and has enough free space. The next attempt then need not fetch those
+    /// entries again.
     resume_until_ns: u64,
 }
 
 impl Sweeps {
+    /// Returns whether the entry is in the live set of the newest checkpoint.
     pub(super) fn has(&self, id: EntryId) -> bool {
         self.live.get(id.index).map(id_of) == Some(id)
     }
@@ -216,8 +222,9 @@ impl<S: Environment> ShardContext<S> {
     }
 }
 
-/// Returns the groups that should take a checkpoint, because they have released many bytes, or the last entry of an old
-/// machine version.
+/// Returns the groups that should take a checkpoint, so that entries which they have released can be reclaimed. A group
+/// qualifies if it has released many bytes, or the last entry of an old machine version. It also qualifies if
+/// `relocation` is waiting for its checkpoint.
 ///
 /// The usual trigger for a checkpoint counts appended bytes. That is not enough here, because one small command can
 /// release gigabytes.

@@ -32,8 +32,10 @@ pub(crate) struct ChainReports {
 #[derive(Debug)]
 pub(super) struct Difference {
     pub(super) index: Index,
+    /// The leader's chain at `index`.
     pub(super) own: Chain,
     since_ns: u64,
+    /// The chains that other members have reported for `index`, and that differ from `own`.
     pub(super) others: Vec<(ReplicaNumber, Chain)>,
 }
 

@@ -16,11 +16,11 @@
 //! every earlier index, and a machine that has diverged never becomes equal again. So it is enough to compare some
 //! indexes.
 //!
-//! Equal chains prove that all outputs were equal, so the authors of machines need not implement anything for this
-//! check. It costs forty bytes when a group becomes idle, and the same from time to time while the group is busy.
+//! The authors of machines need not implement anything for this check. It costs one small message when a group becomes
+//! idle, and another from time to time while the group is busy.
 //!
-//! A leader may have to send a member its state before a majority has confirmed its chain. Its own chain then does not
-//! count until enough other voters, the *witnesses*, have confirmed it. See `witnesses`.
+//! A leader may have to send a member its state before a majority has confirmed its chain. The leader's own chain then
+//! does not count until enough other voters, the *witnesses*, have confirmed it. See `witnesses`.
 
 mod chains;
 mod witnesses;
@@ -37,11 +37,12 @@ use witnesses::Witnesses;
 
 pub(crate) use chains::ChainReports;
 
-/// How often a follower also reports its chain at the latest multiple of 64.
+/// The interval between a follower's additional reports, which give its chain at the latest index that is a multiple of
+/// 64.
 ///
-/// A group with a slow, steady trickle of entries needs these reports. It takes long to reach the next multiple of
-/// 4,096, and a report for the last applied entry arrives when the leader has applied more and no longer knows its own
-/// chain at that index.
+/// A group with a slow, steady trickle of entries needs these reports. Such a group takes long to reach the next
+/// multiple of 4,096. A report for the last applied entry does not help either: by the time it arrives, the leader has
+/// applied more, and has forgotten its own chain at that index.
 const SAMPLE_INTERVAL_NS: u64 = 10_000_000_000;
 
 /// The state that a replica needs to report its machine's effect chain, and to have it confirmed.
@@ -56,7 +57,7 @@ pub(crate) struct OwnChain {
     /// Whether the machine was stopped because a majority has a different chain.
     is_outvoted: bool,
     /// The voters whose confirmation is awaited, after this replica has sent an unconfirmed state. After a restart this
-    /// is `None` until `restore_witnesses` has recreated it from the hard state.
+    /// is `None` until `restore_witnesses` has recreated it from Raft's persistent state (the *hard state*).
     witnesses: Option<Witnesses>,
 }
 
@@ -86,7 +87,8 @@ impl Task for OwnChain {
 }
 
 impl Group {
-    /// Returns whether this replica is a follower whose chain counts, and has applied entries since its last report.
+    /// Returns whether this replica is a follower that has applied entries since its last report. Returns `false` while
+    /// it awaits witnesses.
     fn must_report_chain(&self) -> bool {
         !self.is_leading()
             && !self.awaits_witness()
@@ -128,8 +130,8 @@ impl Group {
         }
     }
 
-    /// Returns whether this replica's machine is running, and has a state that was sent to a member and is still
-    /// unconfirmed. Until the confirmation, the replica does not report its chain.
+    /// Returns whether this replica has sent a member its state, and is still waiting for witnesses to confirm that
+    /// state. Until then, the replica does not report its chain. Returns `false` if the machine is not running.
     pub(crate) fn awaits_witness(&self) -> bool {
         let is_unconfirmed = match &self.machine.chain.witnesses {
             Some(witnesses) => witnesses.copied_to(),
@@ -138,9 +140,9 @@ impl Group {
         self.machine.state.is_running() && is_unconfirmed.is_some()
     }
 
-    /// Returns whether `witnesses` and the hard state's `copied_to` disagree, so that one must be updated from the
-    /// other. A replica with a stopped machine can send its checkpoint too, so it saves its witnesses. But it does not
-    /// need to restore them.
+    /// Returns whether `witnesses` and its durable counterpart, the hard state's `copied_to`, disagree. One must then
+    /// be updated from the other. A replica with a stopped machine can send its checkpoint too, so it saves its
+    /// witnesses. But it does not need to restore them.
     fn must_save_witnesses(&self) -> bool {
         let saved = self.replica.hard_state().copied_to;
         match &self.machine.chain.witnesses {
@@ -435,10 +437,11 @@ impl Leader<'_> {
 
     /// Returns whether the checkpoint at index `at` may be sent to the member `to`.
     ///
-    /// Normally a majority of the voters must first confirm the chain at `at`, and this function asks those that have
-    /// not. Otherwise a wrong state could gain a majority by being copied. If the confirmations are overdue, the
-    /// checkpoint is sent without them, once the hard state durably records that fact. This replica's chain then does
-    /// not count until the witnesses have confirmed it.
+    /// Normally a majority of the voters must first confirm the chain at `at`. Otherwise a wrong state could gain a
+    /// majority by being copied. This function asks the voters that have not confirmed it yet.
+    ///
+    /// If the confirmations are overdue, the checkpoint is sent without them, once the hard state durably records that
+    /// fact. This replica's chain then does not count until the witnesses have confirmed it.
     pub(crate) fn confirm_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,13 +1,14 @@
-//! Tracks the voters that must still confirm a state which this replica has sent to a member without a majority's
-//! confirmation. These voters are the *witnesses*.
+//! Tracks the *witnesses*: the voters that must still confirm a state after this replica has sent it to a member.
 //!
 //! Replicas detect a faulty state machine by comparing their *effect chains*, the hashes of all results so far. The
-//! chain of the majority wins. But suppose that one of three voters is down, and another is far behind. The group can
-//! continue only if the leader sends its state unconfirmed. The receiver then agrees with the leader, whether the
-//! leader is right or wrong, and the two would form a majority against the voter that returns.
+//! chain of the majority wins. So a leader normally sends its state only after a majority has confirmed its chain.
+//!
+//! But suppose that one of three voters is down, and another is far behind. The group can continue only if the leader
+//! sends its state unconfirmed. The receiver then agrees with the leader, whether the leader is right or wrong, and the
+//! two would form a majority against the voter that returns.
 //!
 //! So the sender's own chain does not count until enough of the absent voters have reported the same chain. The
-//! sender's Raft hard state names the member that received the copy, so that this restriction survives a restart.
+//! sender's persistent Raft state names the member that received the copy, so that this restriction survives a restart.
 
 use margay_types::{Index, ReplicaNumber};
 

@@ -32,7 +32,7 @@ use margay_types::{GroupId, SessionId};
 use margay_wire::refusal::Refusal;
 
 /// Returns whether a command of `payload_bytes` would raise the bytes in flight above `bytes_max`, or the oldest
-/// command in flight is too old. `age_ns_max` is called only if that command is older than `PROPOSAL_MS_MAX`.
+/// command in flight is too old. Too old means older than both `PROPOSAL_MS_MAX` and the result of `age_ns_max`.
 fn is_queue_full(
     in_flight: &Waiters,
     (payload_bytes, bytes_max): (usize, usize),
@@ -89,13 +89,13 @@ impl Leader<'_> {
     }
 
     /// Returns the refusal `NoSpace` if the leader is held up by a lack of space rather than by load. Either its own
-    /// log has reached the hard mark, or full members have kept commands waiting for a while.
+    /// log has reached the hard mark, or commands have waited a while for members that are out of space.
     #[cold]
     fn no_space_refusal<S: Environment>(&self, context: &ShardContext<S>) -> Option<Refusal> {
         let is_old =
             |at_ns: u64| context.now_ns.saturating_sub(at_ns) > PROPOSAL_MS_MAX * 1_000_000;
-        // Full members still store an entry now and then, so a few committed entries may be unapplied. The members
-        // count as the bottleneck if more entries wait to be committed than to be applied.
+        // Members that are out of space still store an entry now and then, so a few committed entries may be unapplied.
+        // The members count as the bottleneck if more entries wait to be committed than to be applied.
         let commit = self.replica.commit_index();
         let waits_for_members = self.state.waiters.oldest_ns().is_some_and(is_old)
             && self.tail.last.since(commit) > commit.since(self.machine.host.applied_index())
@@ -124,8 +124,8 @@ impl Leader<'_> {
         };
         let shortage = Shortage::new(disk::checkpoint_bytes_max(left_bytes, segment_bytes))
             .with_tight_memory(context.memory.is_tight());
-        // Group 0, which has the cluster's metadata, is exempt from memory limits. A full member does not report
-        // whether it lacks memory or disk space, so only the local log decides for this group.
+        // Group 0, which has the cluster's metadata, is exempt from memory limits. A member that is out of space does
+        // not report whether it lacks memory or disk. So for this group, only the leader's own log decides.
         let is_exempt = self.id() == GroupId::SYSTEM && log.space_level() == SpaceLevel::Free;
         is_exempt
             || (log.space_level() < SpaceLevel::Hard
@@ -135,8 +135,9 @@ impl Leader<'_> {
                     .needs_room(command.operation, command.bytes, shortage))
     }
 
-    /// Checks that there is capacity for one more entry that manages sessions, or that the leader appends on its own
-    /// initiative. Ordinary commands have stricter limits, which leaves capacity for these entries.
+    /// Checks that the log has space for one more entry, and that not too many entries are unapplied. This is the basic
+    /// check, which suffices for entries that manage sessions or that the leader appends on its own initiative.
+    /// Clients' commands must also pass the stricter checks of `admit`, which leaves capacity for those entries.
     pub(crate) fn admit_housekeeping<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -211,8 +212,8 @@ impl Leader<'_> {
             .sequencing
             .reserved_bytes_of_all(self.machine.host.applied_index(), self.tail.last);
         let group_bytes = self.machine.host.cached_bytes() + reserved + command.cached_bytes_max;
-        // The last quarter of the group's cache is reserved for small sessions, so that the outputs of vanished clients
-        // cannot block them.
+        // The last quarter of the group's cache is reserved for sessions with few cached outputs. Otherwise the outputs
+        // of vanished clients could block these sessions.
         let is_small = fits(
             held_bytes,
             limits.session_cache_bytes_max / SMALL_CACHE_SHARE,

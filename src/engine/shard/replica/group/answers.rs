@@ -16,8 +16,8 @@ use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead
 use margay_wire::refusal::Refusal;
 
 /// Returns whether `code` means that the host rejected a logged command without using up its sequence number. The
-/// client must then send that number again. The leader's expected sequence number for the session is wrong in that
-/// case, because the leader counted the command when it appended the entry.
+/// client must then send that number again. The leader already counted the command when it appended the entry, so it
+/// now expects the wrong number from that session.
 fn leaves_sequence_unused(code: Code) -> bool {
     match code {
         Code::NotNext | Code::WindowFull | Code::CacheFull => true,
@@ -77,8 +77,8 @@ pub(crate) fn refusal_of(code: Code, output: &[u8]) -> Option<Refusal> {
     })
 }
 
-/// Builds the response to a request that has opened a session. The attachment number is filled in later, when the
-/// session is attached to the connection.
+/// Builds the response to a request that has opened a session. Its `attachment` is filled in later, when the session is
+/// bound to the client's connection.
 fn open_response(host: &Host, session: SessionId, incarnation: u32) -> Attached {
     let applied = host.session(session).map(|view| view.applied);
     Attached {
@@ -188,8 +188,8 @@ impl Leader<'_> {
     }
 
     /// Called when the host has rejected a logged command without using up its sequence number. The session's later
-    /// commands will then not be applied either, and some may be in no log. So this forgets the expected sequence
-    /// number, and tells the session's waiting retries which number to send next.
+    /// commands will then not be applied either, and some of them may never have been logged. So the leader forgets
+    /// which number it expected, and tells the session's waiting retries which number to send next.
     #[cold]
     #[inline(never)]
     fn reset_sequencing<S: Environment>(

@@ -85,8 +85,8 @@ impl Group {
         }
         if self.can_apply() {
             self.apply_some(context);
-            // If timers are still due after these entries, append a tick (an empty entry that lets timers fire) at
-            // once.
+            // If timers are still due after these entries, append a tick at once. A tick is an empty entry that lets
+            // timers fire.
             if self.machine.are_sessions_dirty && !self.can_apply() {
                 self.append_due_tick(context);
             }
@@ -308,9 +308,9 @@ impl Group {
         }
     }
 
-    /// Stops or restarts the leader's log time, which is the clock that sessions and timers run on. The clock is
-    /// stopped while the machine is paused inside an entry, or works through a backlog after a restart or an election.
-    /// Otherwise leases and sessions could expire because of that delay.
+    /// Stops or restarts the leader's *log time*, the clock that sessions and timers run on. The clock is stopped while
+    /// the machine is paused inside an entry. It is also stopped while the machine works through a backlog after a
+    /// restart or an election. Otherwise leases and sessions could expire because of that delay.
     #[cold]
     pub(super) fn sync_log_clock<S: Environment>(&mut self, context: &ShardContext<S>) {
         let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
@@ -343,8 +343,9 @@ impl Group {
                 self.note_members(context, at.index, &configuration);
                 self.machine.applied_configuration = (at.index, configuration);
             }
-            // Request a checkpoint. If a corrected binary had to replay the failed entry, it would run the callback
-            // that this entry skips.
+            // This entry makes the machine skip a callback that failed in an earlier entry. Request a checkpoint, so
+            // that the earlier entry need not be replayed. A corrected binary would run the callback during such a
+            // replay.
             EntryKind::Skip => self.machine.triggers.on_skip(),
             // A command only postpones the expiry of its session, so session housekeeping does not need to be
             // rescheduled.
@@ -388,7 +389,7 @@ impl Group {
 }
 
 /// Lets the machine preview the upcoming commands in `records`, starting at the byte offset `from`. Returns the offset
-/// up to which the machine has looked, or the end of `records` if it has looked at nothing.
+/// up to which the machine has looked. If it has looked at nothing, returns the end of `records`.
 #[inline(never)]
 fn look_ahead(host: &Host, records: &[u8], from: usize) -> usize {
     let (ahead, seen_bytes) = (&records[from..], Cell::new(None));

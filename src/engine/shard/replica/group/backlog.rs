@@ -74,8 +74,9 @@ impl Group {
     /// Keeps leadership away from this replica while it replays its log, or while its shard rewrites a damaged log
     /// segment. Called by periodic housekeeping.
     ///
-    /// A follower reports to its leader that it is rebuilding, so that the leader prefers other successors. A leader
-    /// that is replaying transfers its leadership to a member that can serve.
+    /// A follower sends its leader the report that normally announces a rebuild of its machine, so that the leader
+    /// prefers other successors. A leader that is replaying tries to transfer its leadership to a member that can
+    /// serve.
     pub(super) fn avoid_leading<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_rewriting = context.log.has_damaged_segments() && self.machine.state.is_running();
         if !(self.is_replaying() || is_rewriting) || context.versions.rules() < Rules::KEEPING {
@@ -94,8 +95,8 @@ impl Group {
         }
     }
 
-    /// Returns whether `member` could serve clients immediately if it became the leader. Always returns `false` on a
-    /// follower.
+    /// Returns whether `member` could serve clients immediately if it became the leader. Only a leader knows that, so
+    /// this returns `false` on other replicas.
     pub(crate) fn can_serve(&self, member: &MemberProgress, now_ns: u64) -> bool {
         let state = self.leader_state();
         member.applies && state.is_some_and(|it| !it.kept.is_rebuilding(member.number, now_ns))

@@ -22,12 +22,12 @@ pub(crate) struct ApplyBudget {
     pub(super) ns_left: u64,
     /// The bytes of entries that machines may still apply.
     pub(super) bytes_left: usize,
-    /// The total time that the thread had waited for a CPU at the last measurement, as counted by the kernel.
+    /// The total time that the thread had spent waiting for a CPU, according to the kernel, at the last measurement.
     waited_ns: u64,
     /// The time at which `waited_ns` was measured.
     pub(super) measured_ns: u64,
-    /// The thread's CPU time, and the time at which it was read. Each turn reads it again, because the thread sleeps
-    /// between turns.
+    /// The thread's CPU time (if available), and the clock time at which it was read. `renew` clears it, because the
+    /// thread sleeps between turns.
     thread: Option<(Option<ThreadTime>, u64)>,
 }
 
@@ -80,7 +80,7 @@ impl ApplyBudget {
         }
     }
 
-    /// Returns how long the thread was ready to run but had no CPU since the last call, in nanoseconds.
+    /// Returns how long the thread has waited for a CPU since the last call, in nanoseconds.
     pub(crate) fn take_waited_ns(&mut self, clock: &impl Clock) -> u64 {
         // The kernel's wait counter does not include time that a hypervisor has stolen. So also compare the elapsed
         // time with the thread's CPU time.

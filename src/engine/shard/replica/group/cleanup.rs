@@ -6,8 +6,10 @@
 //! * The machine's *cleanup* command, if the machine defines one. It is appended every two seconds once the shortage
 //!   has lasted for three seconds, or without that delay if memory is very low.
 //! * *Ticks*, which are empty entries that let the machine's timers fire. Machines use timers to finish a large
-//!   deletion. But timers could also go on forever and fill the log, so ticks are rationed. A limited number is granted
-//!   after a cleanup, or when a client's command that needs no space is admitted.
+//!   deletion.
+//!
+//! Timers could also go on forever and fill the log, so ticks are rationed. The leader grants a limited number of ticks
+//! after each cleanup, and whenever it admits a client's command that needs no space.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};

@@ -7,13 +7,15 @@ use margay_types::Index;
 /// index.
 const STALLED_CHECKS: u8 = 5;
 
-/// The commit index at the last two checks (`before` is the older value), and the number of consecutive checks without
-/// progress.
+/// The results of the latest checks of the commit index.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CommitProgress {
+    /// The commit index at the second to last check.
     before: Index,
+    /// The commit index at the last check.
     last: Index,
     has_checked: bool,
+    /// The number of consecutive checks that found uncommitted entries and an unchanged commit index.
     stalled_checks: u8,
 }
 

@@ -10,8 +10,8 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{NodeId, ProcessLife, ReplicaNumber};
 
 impl Group {
-    /// Called when a connection is established to the shard that has this group on `node`. A `boot_id` that differs
-    /// from the last known value shows that the node's process has restarted.
+    /// Called when a connection is established to the shard that hosts this group on `node`. If `boot_id` differs from
+    /// the last known value, the node's process has restarted.
     pub(crate) fn on_peer_up<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -34,8 +34,8 @@ impl Group {
         }
     }
 
-    /// Queues a *reminder* for each member on `node`: a message with the terms and acknowledgements that this replica
-    /// remembers of the member, from which the member can detect a disk rollback.
+    /// Queues a *reminder* for each member on `node`. A reminder lists the terms and acknowledgements that this replica
+    /// remembers of the member. From it, the member can detect that its disk was rolled back.
     ///
     /// The reminder must precede all other messages. So this function does not call `step`, which would first process
     /// pending ticks, and these could send messages.
@@ -75,8 +75,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Notifies the Raft core that `member` is reachable. The core needs this notification only while this replica is
-    /// the leader, or is still asking the members what they remember about it.
+    /// Notifies the Raft core that `member` is reachable. The core needs to know that in two cases: while this replica
+    /// is the leader, and while it is still asking the other members what they remember about it.
     pub(crate) fn on_connected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

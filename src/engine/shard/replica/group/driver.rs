@@ -1,13 +1,15 @@
 //! Drives the Raft core of one replica: passes inputs to it, and executes the effects that it returns.
 //!
 //! The core (the crate `raft`) does no I/O, so this file performs its log writes and sends its messages. Effects are
-//! executed in exactly the order in which they were returned. Writes go into the log's open batch at once. A `Send` may
-//! also leave at once, because the core itself holds back messages that depend on a write that is not yet durable. A
-//! leader sends entries to followers before they are durable on its own disk (thesis 10.2.1).
+//! executed in the order in which they were returned. Writes go into the log's open batch at once. A `Send` may also
+//! leave at once, because the core itself holds back messages that depend on a write that is not yet durable. A leader
+//! sends entries to followers before they are durable on its own disk (section 10.2.1 of the Raft thesis).
 //!
 //! Some work is deferred to the end of the *turn* (one iteration of the shard's event loop), so that it can be batched.
-//! A group requests such work by entering the shard's *ready list*. The core measures time in ticks of 10 ms. Instead
-//! of visiting each group at each tick, the shard keeps an *alarm* for the next tick at which the group has work.
+//! A group requests such work by entering the shard's *ready list*.
+//!
+//! The core measures time in ticks of 10 ms. Instead of visiting each group at each tick, the shard keeps an *alarm*
+//! for the next tick at which the group has work.
 
 use crate::limits::{APPEND_BYTES_MAX, GROUP_WINDOW_BYTES};
 use crate::shard::parts::Environment;
@@ -29,7 +31,7 @@ const DEFERRED_BYTES_MAX: usize = 64 << 10;
 /// Entries that were looked up in the log's cache for an append to one member. They are reused if the next member needs
 /// the same range.
 struct BorrowedEntries {
-    /// The first index, the last index, and the maximum size in bytes of the lookup.
+    /// The arguments of the lookup: the first index, the last index, and the maximum size in bytes.
     range: (Index, Index, usize),
     entries: CachedEntries,
 }
@@ -131,8 +133,8 @@ impl Group {
         self.alarm_tick = u64::MAX;
     }
 
-    /// Enables the core's detection of disk rollbacks and of diverged logs, as far as the cluster version (the *rules*)
-    /// guarantees that all nodes understand the necessary messages.
+    /// Enables the core's detection of disk rollbacks and of diverged logs. Each is enabled only if the cluster version
+    /// guarantees that all nodes understand its messages.
     pub(crate) fn enable_healing<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() >= Rules::MEMBERS {
             self.step(context, Replica::enable_lineages);
@@ -401,7 +403,7 @@ impl Group {
     }
 
     /// Sends entries to a follower from the log's cache. If the follower is far behind, or the entries are only on
-    /// disk, the request goes to a catch-up instead, which sends them in paced pieces.
+    /// disk, passes the request to `catch_up`, which sends them at a limited rate.
     #[inline(never)]
     fn send_append<S: Environment>(
         &mut self,
@@ -453,7 +455,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Stamps a new entry of this leader with the current log time, and appends it to the log.
+    /// Stamps a new entry of this leader with the group's current time, and appends it to the log.
     #[inline(always)]
     pub(crate) fn store<S: Environment>(
         &mut self,

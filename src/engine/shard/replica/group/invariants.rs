@@ -97,8 +97,8 @@ impl Group {
         );
     }
 
-    /// Asserts that applying is not stuck: a group that can apply entries is on the shard's ready list, and a group
-    /// that waits for a read or a rebuild has one in progress.
+    /// Asserts that applying is not stuck. A group that can apply entries must be scheduled to do so. If a group waits
+    /// for a disk read or for a rebuild of its machine, that work must be in progress.
     fn check_ready_list<S: Environment>(&self, context: &ShardContext<S>) {
         let group = self.id();
         assert!(

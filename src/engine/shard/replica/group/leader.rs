@@ -96,7 +96,9 @@ impl LeadingCore<'_> {
 pub(crate) struct LeaderState {
     /// The term in which this replica leads.
     pub(super) term: Term,
+    /// The pause in appending that a point-in-time backup has requested, if any.
     pub(crate) hold: BackupHold,
+    /// Tracks whether a quorum of the group still has the state in memory.
     pub(crate) holders: StateHolders,
     /// The clock that provides the log time of new entries.
     pub(super) clock: LogClock,
@@ -117,20 +119,23 @@ pub(crate) struct LeaderState {
     /// The index of the last refresh entry. It is tracked separately from `housekeeping`, so that frequent refreshes do
     /// not delay a checkpoint.
     pub(super) refresh: Index,
-    /// The log time at which this leader began to serve sessions, if that was long after the first entry of its term.
-    /// The time in between does not count towards the expiry of sessions.
+    /// The log time at which this leader began to serve sessions. Set only if that was long after the first entry of
+    /// its term. The time in between does not count towards the expiry of sessions.
     pub(super) serving_since: Option<LogTime>,
     /// The log time before which this leader expires no session.
     pub(super) expires_from: LogTime,
     pub(super) renewals: Renewals,
-    /// The last commit index that was sent ahead of the next heartbeat to the followers at which sessions listen for
-    /// events.
+    /// The last commit index that was announced early, ahead of the next heartbeat. It is announced to the followers at
+    /// which sessions listen for events.
     pub(super) notified_commit: Index,
     /// Earlier samples of the commit index, which reveal lagging members and stalled commits.
     commit_progress: CommitProgress,
     pub(crate) catch_ups: CatchUps,
+    /// The transfers of this leader's checkpoint to members.
     pub(crate) streams: OutgoingStreams,
+    /// The members' progress in loading the log entries that the machine keeps as part of its state.
     pub(crate) kept: KeptProgress,
+    /// The hashes of results that members have reported, which reveal a diverged machine.
     pub(crate) chains: ChainReports,
     pub(crate) skips: AppendedSkips,
     pub(crate) reconfiguration: Reconfiguration,
@@ -205,8 +210,8 @@ impl Group {
         state.is_some_and(|state| self.machine.host.term() == state.term)
     }
 
-    /// Returns whether `is_steady` holds and, in addition, the group is not paused for a backup, which a change of
-    /// leader or members would spoil.
+    /// Returns whether `is_steady` holds, and no point-in-time backup is in progress or being prepared. A change of
+    /// leader or members would spoil such a backup.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_steady() && !self.leader_state().is_some_and(|it| it.hold.is_active())
     }
@@ -310,8 +315,11 @@ impl Group {
     /// Transfers leadership to another voter, if this replica is the leader and a candidate exists.
     ///
     /// A candidate must have responded recently, must satisfy `is_fit`, and must not be fenced (excluded from quorums
-    /// after a disk rollback). The preferred candidate is one that can serve at once, then one whose node is not giving
-    /// up its leaderships, and then the one with the highest match index.
+    /// after a data loss). Candidates are ranked by these criteria, in order:
+    ///
+    /// 1. The candidate can serve at once.
+    /// 2. Its node is not giving up its leaderships.
+    /// 3. It has the highest match index.
     pub(crate) fn hand_over<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -397,8 +405,8 @@ impl Leader<'_> {
             .note_commit(self.replica.commit_index(), self.tail.last);
     }
 
-    /// Called when the machine was reset to an earlier state. Holds back the commands of sessions, housekeeping entries
-    /// and ticks until the machine has applied the current log again.
+    /// Called when the machine was reset to an earlier state. Until the machine has applied the current log again, the
+    /// leader appends no session commands, housekeeping entries or ticks.
     pub(crate) fn wait_for_replay(&mut self) {
         self.state.sequencing = Sequencing::waiting(self.tail.last);
         self.state.housekeeping = self.tail.last;

@@ -3,8 +3,10 @@
 //!
 //! A state machine can publish events to sessions. A client chooses the connection and the replica through which its
 //! session gets them. This choice is a *binding*. The client numbers its bindings, and a higher number supersedes a
-//! lower number. The client acknowledges events with *receipts*. The response to a `Linearizable` command is held back
-//! until the command's events are acknowledged, or until a timeout.
+//! lower number.
+//!
+//! The client acknowledges events with *receipts*. The response to a `Linearizable` command is held back until the
+//! command's events are acknowledged, or until a timeout.
 //!
 //! None of this state is replicated. After a restart or a change of leader, clients report again what they have
 //! received, and retry the commands that were waiting.
@@ -34,6 +36,7 @@ pub(crate) struct Listener {
     pub(super) to: Requester,
     pub(super) route: EventRoute,
     pub(super) attachment: Attachment,
+    /// The number that the client gave this binding.
     binding: u32,
     /// The number of the last event that was sent through this binding, or that the client already had when the binding
     /// began.
@@ -47,8 +50,8 @@ pub(crate) struct Listener {
     pub(super) lost: Index,
 }
 
-/// An applied `Linearizable` command whose response waits for receipts. The command waits for one receiving session
-/// after the other.
+/// An applied `Linearizable` command whose response waits for receipts. If the command published events to several
+/// sessions, it waits for one session after the other.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReceiptWait {
     pub(super) to: Requester,
@@ -72,6 +75,7 @@ pub(crate) struct Listeners {
     /// The waiting commands, each with its deadline. The key consists of the receiving session, the number of the
     /// awaited event, and a value of `wait_count` that makes the key unique.
     waits: BTreeMap<(SessionId, u64, u64), (ReceiptWait, LogTime)>,
+    /// The number of waits that were ever registered.
     wait_count: u64,
     /// The number of sessions on each route other than `EventRoute::Leader`. Routes without sessions have no entry.
     readers: BTreeMap<EventRoute, usize>,

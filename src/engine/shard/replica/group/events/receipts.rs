@@ -1,9 +1,12 @@
 //! Handles *receipts* on the leader. With a receipt, a client acknowledges the events that its session has received.
 //!
-//! A receipt has two effects. First, the response to a `Linearizable` command is held back until the events that the
-//! command published are received or a timeout passes, so a receipt may release such responses. Second, all replicas
-//! keep a session's events, up to a limit, until they learn from the log that the events were received. So the leader
-//! records receipts in its next *refresh entry*, the entry in which it also logs keep-alives.
+//! A receipt has two effects:
+//!
+//! * It may release responses. The response to a `Linearizable` command is held back until the events that the command
+//!   published are received, or a timeout passes.
+//! * It lets the replicas drop events. They keep a session's events, up to a limit, until they learn from the log that
+//!   the events were received. So the leader records receipts in its next *refresh entry*, the entry in which it also
+//!   logs keep-alives.
 
 use crate::limits::WAITERS_MAX;
 use crate::shard::parts::{Environment, Requester};
@@ -155,7 +158,8 @@ impl Leader<'_> {
         until: LogTime,
     ) {
         if self.listeners.waiting_count() >= WAITERS_MAX {
-            // The command has been applied, so use a refusal that does not claim otherwise.
+            // Too many commands are waiting. This one has been applied, so the refusal must not imply that it was
+            // rejected.
             return self.refuse_not_ready(context, wait.to);
         }
         self.listeners.wait(event, wait, until);

@@ -17,8 +17,8 @@ use margay_wire::client::{Event, Listen, OUTPUT_BYTES_MAX, Receipt};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeSet;
 
-/// The free space that must remain in a connection's send buffer after an event, so that responses still fit. A query
-/// is not answered until the largest possible output would fit.
+/// The free space that must remain in a connection's send buffer after an event. Without it, events could block
+/// queries, because a query is answered only if the largest possible output would fit.
 const SPARE_BYTES: usize = OUTPUT_BYTES_MAX + (64 << 10);
 
 /// The limit on the bytes of events that were sent to a session but not acknowledged. If another shard owns the
@@ -131,8 +131,8 @@ impl Group {
     /// Returns whether the session must not lose events, but events after the number `received` have already been
     /// dropped.
     ///
-    /// No replica serves such a session any more, so it will expire, and its client can be told so at once. This cannot
-    /// be decided when entries are applied, because acknowledgements reach the log too late.
+    /// Such a session cannot continue and will expire, so its client can be told at once. The gap cannot be detected
+    /// when entries are applied, because acknowledgements reach the log too late.
     pub(crate) fn has_fatal_gap(&self, session: SessionId, received: u64) -> bool {
         let next = self.machine.host.events_after(session, received).next();
         next.is_some_and(|(number, _)| number - 1 > received)
@@ -205,7 +205,7 @@ impl Group {
     }
 
     /// Called after the host was replaced. Ends the bindings of sessions that the new host does not have. Marks all
-    /// other sessions for sending, because the new host may hold events of entries that were never applied here.
+    /// other sessions for sending, because the new host may hold events from entries that this replica never applied.
     pub(crate) fn recheck_listeners<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let sessions = self.listeners.sessions.keys().copied();
         let (open, gone): (BTreeSet<SessionId>, _) =

@@ -6,7 +6,7 @@ pub(super) const BACKUP_NOT_WRITTEN: Explanation = Explanation {
     meaning: "The directory that --to names exists already, another backup is being written to it, or its disk is \
         full or refuses to write. With --keep, the folder may be missing. With `--to -`, the reader may be gone.",
     danger: "There is no new backup. The cluster and older backups are as they were.",
-    done: "Removed what was written.",
+    done: "The command removed what was written.",
     remedy: "Name a directory that does not exist yet, on a disk with room, and repeat the command.",
     avoid: "Do not delete the last good backup to make room for the next one.",
     concerns: &["margay backup create", "--to"],
@@ -14,9 +14,10 @@ pub(super) const BACKUP_NOT_WRITTEN: Explanation = Explanation {
 
 pub(super) const BACKUP_DAMAGED: Explanation = Explanation {
     meaning: "A file of the backup is missing, is cut short, or has other bytes than were written. A copy may have \
-        been interrupted, or a disk may be failing.",
+              been interrupted, or a disk may be failing. An import also reports this code for a file that is not a \
+              complete etcd snapshot.",
     danger: "The keyspace with that file cannot be restored from this backup.",
-    done: "Stopped. A restore checks all that it needs before it creates anything.",
+    done: "The command stopped. A restore checks all that it needs before it creates anything.",
     remedy: "Use another copy of the backup, or take a new one. Other keyspaces of this one may be whole: \
         restore them with --keyspace.",
     avoid: "Do not edit the files of a backup.",
@@ -24,11 +25,13 @@ pub(super) const BACKUP_DAMAGED: Explanation = Explanation {
 };
 
 pub(super) const BACKUP_UNFIT: Explanation = Explanation {
-    meaning: "The backup is not damaged, but a newer version of Margay wrote it, or it needs a machine or a version \
-        of one that the nodes lack. Or it comes from a stopped node that did not have all groups of a keyspace. \
-        Or it lacks the grants and settings that were asked for, or is a whole folder of backups.",
+    meaning: "The backup is not damaged, but a newer version of Margay wrote it, or it needs a machine or a version of \
+              one that the nodes lack. Or it comes from a stopped node that did not have all groups of a keyspace. Or \
+              it lacks the grants and settings that were asked for, or is a whole folder of backups. An import from \
+              etcd also reports this code, for example if etcd still uses the file, if the file lacks writes that are \
+              in the member's log, or if its revision differs from --keep-revision.",
     danger: "None: nothing was changed.",
-    done: "Stopped before anything was created.",
+    done: "The command stopped before anything was created.",
     remedy: "Use a binary that has what the message names, on all nodes and for this command. Add the backups of \
         other stopped nodes with further --from.",
     avoid: "Do not edit the manifest of a backup.",
@@ -37,12 +40,13 @@ pub(super) const BACKUP_UNFIT: Explanation = Explanation {
 
 pub(super) const BACKUP_NOT_TAKEN: Explanation = Explanation {
     meaning: "A group had no leader that could write and send a checkpoint within --timeout, or the command was \
-        interrupted. A group whose node fails is begun again by itself, a few times.",
+              interrupted. If a node fails, the command retries its groups a few times before it gives up. With \
+              --data, the stopped node may lack a replica that can be saved.",
     danger: "There is no new backup. The cluster and older backups are as they were.",
-    done: "Removed what was written. The nodes let go of their checkpoints within half a minute.",
+    done: "The command removed what was written. The nodes release their checkpoints within half a minute.",
     remedy: "See what the group waits for with `margay health`, and repeat the command. Save the other keyspaces with \
         --keyspace. If the group is lost, save what a stopped node has of it with --data.",
-    avoid: "Do not let a script pass over the exit code.",
+    avoid: "Do not let a script ignore the exit code.",
     concerns: &[
         "margay backup create",
         "margay health",
@@ -54,11 +58,11 @@ pub(super) const BACKUP_NOT_TAKEN: Explanation = Explanation {
 pub(super) const RESTORE_UNFINISHED: Explanation = Explanation {
     meaning: "The keyspace was created, but the command was interrupted, too few nodes answer, or a node has no \
         space for the state or cannot run it.",
-    danger: "The keyspace has its name, and serves nobody. If the command ended in its last step, some of its groups \
-        serve already, with all their data.",
-    done: "Kept what has arrived. Keyspaces that were reported as restored are complete.",
-    remedy: "Remove the cause, and repeat the same command: it goes on where it was. To give up, run \
-        `margay keyspace delete`.",
+    danger: "The keyspace exists, but serves no requests. If the command ended in its last step, some of its groups \
+             serve already, with all their data.",
+    done: "The command kept what has arrived. Keyspaces that were reported as restored are complete.",
+    remedy: "Remove the cause, and repeat the same command: it resumes where it stopped. To give up, run `margay \
+             keyspace delete`.",
     avoid: "Do not use `margay recover apply` on its groups: they have lost nothing.",
     concerns: &["margay restore", "margay keyspace delete", "M185"],
 };
@@ -68,9 +72,9 @@ pub(super) const BEING_RESTORED: Explanation = Explanation {
         was interrupted.",
     danger: "Requests to the keyspace wait until they time out. Nobody sees an empty or partial state, except in \
         the groups that --empty-if-missing lets begin empty: those serve at once.",
-    done: "Keeps the group closed until all groups of its keyspace have their state on a quorum.",
-    remedy: "Wait for the command. If it runs no more, repeat it with the same backup, or run \
-        `margay keyspace delete`.",
+    done: "The cluster keeps the group closed until all groups of its keyspace have their state on a quorum.",
+    remedy: "Wait for the command. If it is no longer running, repeat it with the same backup, or run `margay keyspace \
+             delete`.",
     avoid: "Do not use `margay recover apply` on the group: it has lost nothing.",
     concerns: &["margay restore", "margay keyspace delete", "M184"],
 };
@@ -80,11 +84,11 @@ pub(super) const NOT_ONE_MOMENT: Explanation = Explanation {
         nodes failed in five attempts, a node has no room for the checkpoints of all its groups at once, or a node \
         runs an older version.",
     danger: "There is no new backup. The cluster and older backups are as they were.",
-    done: "Removed what was written. No group holds its commands back any more.",
+    done: "The command removed what was written. No group holds its commands back any more.",
     remedy: "Remove the cause that the message names, and repeat the command. Or save fewer keyspaces with \
         --keyspace. Without --one-moment the groups are saved one by one, and such a backup may have an effect in one \
         group without its cause in another.",
-    avoid: "Do not go without a backup because this kind cannot be had.",
+    avoid: "Do not go without a backup because --one-moment fails.",
     concerns: &[
         "margay backup create",
         "margay health",

@@ -5,14 +5,16 @@ use super::Explanation;
 pub(super) const NODE_NOT_BLANK: Explanation = Explanation {
     meaning: "A node that should be blank already belongs to a cluster: to another one, or to one from an earlier \
               bootstrap with another name, other nodes or another order of them. Or a bootstrap was repeated after \
-              another node of the list had lost its data.",
+              another node of the list had lost its data. In `margay health`, the code means that a node of another \
+              cluster answers at the address of a member.",
     danger: "None. A node never leaves its cluster for another one, because it would forget what it promised there.",
-    done: "Asked all nodes who they are, and reserved them for this attempt, before it formed any. So nothing was \
-           changed anywhere, and of two attempts at once one fails as a whole. Nodes of older versions cannot be \
+    done: "The bootstrap identified all nodes and reserved them for this attempt before it formed any. So nothing was \
+           changed anywhere, and if two attempts run at once, one fails as a whole. Nodes of older versions cannot be \
            reserved; some may belong to the failed attempt now, and are named then.",
     remedy: "Look at its cluster first: `margay status --endpoints NODE`. To complete an earlier attempt, repeat it \
-             with the same name, nodes and order. A node that has lost its data gets its place back with \
-             `margay node replace`, not with a bootstrap. Start anew only nodes that the message names for that.",
+             with the same name, nodes and order. A node that has lost its data gets its place back with `margay node \
+             replace`, not with a bootstrap. Start over with an empty directory only on nodes for which the message \
+             advises it.",
     avoid: "Do not format the node that this code names: its data is whole, and a majority may depend on it.",
     concerns: &[
         "--nodes",
@@ -28,7 +30,7 @@ pub(super) const DUPLICATE_NODE: Explanation = Explanation {
               node answers. The second case also occurs if a data directory was copied. In `health`: another node, or \
               another data directory, answers at the address of a node.",
     danger: "A cluster that counted one node twice could see a majority where there is none.",
-    done: "Formed nothing.",
+    done: "No cluster was formed, and nothing was changed.",
     remedy: "Name each node once, by its permanent address. For another node, run `margay format` on a directory of \
              its own. If nodes have swapped their addresses: `margay node move --all`.",
     avoid: "Do not copy a data directory to create another node: the copy is the same node.",
@@ -40,7 +42,7 @@ pub(super) const REFUSED: Explanation = Explanation {
               keyspace with that name exists but was created differently, no server has the machine, the cluster \
               cannot take that many groups or members, or the nodes that you named belong to different clusters.",
     danger: "None. A refused request has changed nothing. A command of several steps says which ones are done.",
-    done: "Nothing, except for reporting the reason.",
+    done: "Margay only reported the reason.",
     remedy: "Remove the cause and repeat the command. `margay keyspace list` shows what exists; `margay status` shows \
              the nodes and their versions.",
     avoid: "Do not repeat the command before the cause is gone: the answer will be the same.",
@@ -55,9 +57,9 @@ pub(super) const REFUSED: Explanation = Explanation {
 
 pub(super) const NO_LEADER: Explanation = Explanation {
     meaning: "The cluster is formed, because all nodes accepted the bootstrap, but group 0 had no leader before the \
-              time was over. Usually the nodes cannot reach each other at the addresses in the list.",
+              timeout. Usually the nodes cannot reach each other at the addresses in the list.",
     danger: "No keyspace can be created until there is a leader. Nothing is lost.",
-    done: "Waited until --timeout was over. The nodes keep trying.",
+    done: "The command waited until --timeout was over. The nodes keep trying.",
     remedy: "Check that each machine can reach the addresses of the others, and look for M407 and M402 in the logs of \
              the nodes. Then repeat exactly the same command: it is safe, and waits again.",
     avoid: "Do not bootstrap again with other addresses: the nodes belong to this cluster now, and would refuse with \
@@ -95,7 +97,7 @@ pub(super) const UNCONFIRMED: Explanation = Explanation {
     meaning: "The command would do something that cannot be undone, and --yes is missing. The message says what it \
               would do.",
     danger: "None. Nothing was changed.",
-    done: "Checked the cluster and reported what it found.",
+    done: "The command checked the cluster and reported what it found.",
     remedy: "Read what the command would do, and repeat it with --yes.",
     avoid: "Do not use --yes in scripts that run unattended.",
     concerns: &["--yes", "margay upgrade finalize", "margay upgrade status"],
@@ -105,7 +107,7 @@ pub(super) const TOKEN_REFUSED: Explanation = Explanation {
     meaning: "The token of --at-least is cut off, or comes from another cluster. Or one of its groups was deleted or \
               recovered since, or has never got as far as the token says. The message says which.",
     danger: "After a recovery, the write that the token stands for may be lost.",
-    done: "Checked the token against its groups, and read nothing.",
+    done: "The command checked the token against its groups, and read nothing.",
     remedy: "Pass the whole token to the cluster that has printed it. After a recovery, read without the token to see \
              whether the write is there.",
     avoid: "Do not shorten or edit a token: it has a checksum.",
@@ -115,8 +117,8 @@ pub(super) const TOKEN_REFUSED: Explanation = Explanation {
 pub(super) const NO_REPLICA: Explanation = Explanation {
     meaning: "The node that --from names belongs to the cluster, but has no replica of a group that has the keys.",
     danger: "None. Nothing was read.",
-    done: "Named the nodes that have a replica of that group.",
+    done: "The command named the nodes that have a replica of that group.",
     remedy: "Name one of those nodes, or let the client choose with `--from follower` or `--from nearest`.",
-    avoid: "Do not fix a node in scripts: replicas can move.",
+    avoid: "Do not hard-code a node in scripts: replicas can move.",
     concerns: &["--from", "margay group show", "margay keyspace show"],
 };

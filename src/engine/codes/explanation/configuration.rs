@@ -4,9 +4,9 @@ use super::Explanation;
 
 pub(super) const FILE_UNREADABLE: Explanation = Explanation {
     meaning: "A file cannot be read: the configuration file, a profile, or a file that an option names, such as the \
-              options of a machine. The facts give its path and the reason.",
+              options of a machine. The details of the message give its path and the reason.",
     danger: "None. A node does not start with half of its settings.",
-    done: "Changed nothing, and contacted no node.",
+    done: "Margay changed nothing.",
     remedy: "Correct the path, or let this user read the file. A relative path starts at the current directory, which \
              is `/` under a service manager: use an absolute path there.",
     avoid: "Do not leave the option out to get going: the node would run with other settings than you expect.",
@@ -14,10 +14,11 @@ pub(super) const FILE_UNREADABLE: Explanation = Explanation {
 };
 
 pub(super) const FILE_MALFORMED: Explanation = Explanation {
-    meaning: "The file is not valid TOML, or it has a value of a type that no setting has, such as a list. The line \
-              is named beside the code.",
+    meaning: "The file is not valid TOML, or it has a value of a type that no setting has, such as a list. The line is \
+              named beside the code. The code is also used for other files that cannot be parsed: the options of a \
+              machine, an etcd configuration, or the plan in a folder of `margay dev`.",
     danger: "None. A node does not start with half of its settings.",
-    done: "Read the rest of the file as well, to report everything that is wrong at once.",
+    done: "Margay read the rest of the file as well, to report everything that is wrong at once.",
     remedy: "Correct the line. Text needs quotation marks (`listen = \"0.0.0.0:7400\"`), whole numbers do not. \
              `margay check config -c FILE` lists all problems of a file.",
     avoid: "Do not restart the service to find out whether the file is right now. Check it first.",
@@ -30,7 +31,7 @@ pub(super) const UNKNOWN_SETTING: Explanation = Explanation {
               too. The message proposes the most similar name.",
     danger: "None: the node does not start. If unknown settings were ignored, you would rely on one that does \
              nothing.",
-    done: "Changed nothing, and checked all other settings.",
+    done: "Margay changed nothing, and checked all other settings.",
     remedy: "Correct the name. `margay config reference` lists all settings. In the environment, names are in upper \
              case with underscores: MARGAY_LOG_SPARES is log.spares.",
     avoid: "Do not delete the line before you know what it was meant to do.",
@@ -44,10 +45,11 @@ pub(super) const UNKNOWN_SETTING: Explanation = Explanation {
 
 pub(super) const VALUE_REFUSED: Explanation = Explanation {
     meaning: "A value is not valid: it is out of range or malformed, names a core that this process may not use, or \
-              asks for more shards than a node can have. A bootstrap may also name too many nodes, and a request may \
-              be too large to send. The facts say where the value comes from and what is wrong with it.",
+              asks for more shards than a node can have. A command may also name a node that the cluster does not \
+              have, a bootstrap may name too many nodes, and a request may be too large to send. The details of the \
+              message say where the value comes from and what is wrong with it.",
     danger: "None. Margay never replaces an invalid value by a similar one.",
-    done: "Changed nothing, and contacted no node.",
+    done: "Margay refused the value, and did not use it.",
     remedy: "Correct the value. `margay config reference` lists units and ranges. Every source must be valid, even if \
              another one overrides it: a wrong line in a file is refused whatever the environment says.",
     avoid: "Do not set anything without a reason: the defaults are tested most.",
@@ -63,7 +65,7 @@ pub(super) const VALUE_REFUSED: Explanation = Explanation {
 pub(super) const UNKNOWN_PROFILE: Explanation = Explanation {
     meaning: "This binary has no profile with that name, and there is no file with that name either.",
     danger: "None. A node does not start without the settings of its profile.",
-    done: "Changed nothing, and checked all other settings.",
+    done: "Margay changed nothing, and checked all other settings.",
     remedy: "Use one of the names that the message lists, or the path of a file with a table [node]. A path in \
              `extends` starts at the folder of the profile that names it.",
     avoid: "Do not leave the profile out to get going: it was chosen for this kind of machine.",
@@ -71,11 +73,13 @@ pub(super) const UNKNOWN_PROFILE: Explanation = Explanation {
 };
 
 pub(super) const VALUE_MISSING: Explanation = Explanation {
-    meaning: "A setting that has no default is not set. The only such setting is `data`, the directory of the node.",
+    meaning: "A required setting is not set. `data`, the directory of the node, is always required. Other settings \
+              depend on each other: unless `security.mode` is off, the node needs `security.ca`, `security.cert`, \
+              `security.key` and `security.admin`. The message names what is missing.",
     danger: "None. The node does not start. A default directory would sooner or later be the wrong one.",
-    done: "Changed nothing.",
-    remedy: "Set it with --data, with MARGAY_DATA, or as `data` in the file. `margay config show --sources` shows all \
-             settings and where they come from.",
+    done: "Margay changed nothing.",
+    remedy: "Set what the message names. For the directory, use --data, MARGAY_DATA, or `data` in the file. `margay \
+             config show --sources` shows all settings and where they come from.",
     avoid: "For a node that matters, do not use the disk of the operating system: the writes of other programs slow \
             down the log.",
     concerns: &["data", "--data", "MARGAY_DATA", "margay config show"],
@@ -86,7 +90,7 @@ pub(super) const OTHER_SHARD_COUNT: Explanation = Explanation {
               start makes one log for each shard, and the number of shards determines which log a group is in. With \
               another number the node would look for groups in the wrong logs.",
     danger: "None: the node did not start.",
-    done: "Read the manifest and changed nothing.",
+    done: "Margay read the manifest and changed nothing.",
     remedy: "Start the node with the number of shards that the message names: that many cores, or `anywhere:` and the \
              number. Without --cores, or with `auto`, the node takes the number from its directory. This version \
              cannot move groups between logs; for another number of shards you need a new node.",
@@ -99,7 +103,7 @@ pub(super) const UNKNOWN_MACHINE: Explanation = Explanation {
               `keyspace create` fails with M152, and groups that exist already are named by M210 or M214; it does not \
               raise this code.",
     danger: "A replica without its machine applies nothing and answers nobody.",
-    done: "Created nothing.",
+    done: "Margay created nothing.",
     remedy: "Correct the name of the machine, or run a server binary that registers it on every node.",
     avoid: "Do not create the keyspace with another machine to get going: the machine of a keyspace cannot be \
             changed.",
@@ -114,20 +118,22 @@ pub(super) const UNKNOWN_MACHINE: Explanation = Explanation {
 
 pub(super) const RESULT_LOST: Explanation = Explanation {
     meaning: "The command did its work, but could not write its result to standard output. Usually the output goes to \
-              a file and the disk is full.",
+              a file and the disk is full. A command that writes files, such as man pages, service units or a debug \
+              archive, reports this code if it cannot write them.",
     danger: "A script that reads the file finds nothing, or only a part.",
-    done: "Everything except for printing. A reader that closes its end of a pipe early is not an error.",
-    remedy: "Free some space, or redirect the output elsewhere, and repeat the command. Commands that change \
-             something are safe to repeat.",
+    done: "The command did everything except write its result. A reader that closes its end of a pipe early is not an \
+           error.",
+    remedy: "Free some space, or send the output to a place that this user may write to, and repeat the command. If \
+             the command changes data, check first whether you want that change a second time.",
     avoid: "Do not assume that the list is complete because the file ends.",
     concerns: &["--output"],
 };
 
 pub(super) const MISUSED: Explanation = Explanation {
     meaning: "The command line has an unknown command or option, lacks an argument, or has options that exclude each \
-              other. Only the error of `-o json` shows this code.",
+              other. Most such errors show this code only with `-o json`.",
     danger: "None. Nothing was changed.",
-    done: "Named the word that is wrong or missing.",
+    done: "Margay named the word that is wrong or missing.",
     remedy: "Read the help of the command, which lists its arguments and options.",
     avoid: "Do not leave out the two dashes that end the options, if a key or value begins with a dash.",
     concerns: &["--output"],

@@ -8,7 +8,7 @@ pub(super) const STRANGER_CONNECTED: Explanation = Explanation {
     meaning: "Something connected to the node, but does not speak Margay's protocol: the health check of a load \
               balancer, a browser, or a scanner.",
     danger: "None for data. But the port may be open to a network that should not reach it.",
-    done: "Closed the connection and ignored what it sent.",
+    done: "The node closed the connection and ignored what it sent.",
     remedy: "The line has the address of the other side. For health checks, use `margay status`, or connect without \
              sending anything.",
     avoid: "Do not open the port to a network that you do not trust, unless `security.mode` is `required`.",
@@ -21,7 +21,7 @@ pub(super) const HELLO_REFUSED: Explanation = Explanation {
               version in common, or there is no place for another client. The line gives the reason, and what each \
               side said about itself.",
     danger: "If two nodes of one cluster keep refusing each other, each sees the other as down.",
-    done: "Sent the reason and closed the connection. A peer tries again by itself.",
+    done: "The side that refused sent the reason and closed the connection. A peer tries again by itself.",
     remedy: "It depends on the reason. Another node: a data directory was moved, or two nodes swapped addresses; \
              start each with its own. Another cluster: correct the addresses. Replaced: leave that node stopped. No \
              common version: use binaries that fit together.",
@@ -32,8 +32,8 @@ pub(super) const HELLO_REFUSED: Explanation = Explanation {
 pub(super) const HELLO_LATE: Explanation = Explanation {
     meaning: "Something connected to this node, but sent no valid greeting within two seconds. Usual causes: a health \
               check that only connects, a scanner, or a network that loses packets.",
-    danger: "None by itself. Many such connections at once can take the places of others.",
-    done: "Closed the connection.",
+    danger: "None by itself. Many such connections at once can use up the connection slots.",
+    done: "The node closed the connection.",
     remedy: "The line has the address of the other side. If it is one of your nodes or clients, check the network \
              between the two.",
     avoid: "Do not silence the log because of a health check. Let the check close its connection at once.",
@@ -45,7 +45,8 @@ pub(super) const FRAMES_BROKEN: Explanation = Explanation {
               Either the client has a bug, or something on the way changes bytes.",
     danger: "Requests on that connection may or may not have been carried out; sessions find out which. A network \
              that changes bytes also harms other programs.",
-    done: "Told the client and closed the connection; a peer connects again. Nothing after the invalid data was used.",
+    done: "The node told the client and closed the connection; a peer connects again. Nothing after the invalid data \
+           was used.",
     remedy: "If the address is always the same, check the library and version of that client, and the network card \
              and memory of that host. Remove proxies between the two.",
     avoid: "Do not put a device that rewrites TCP streams between nodes.",
@@ -57,8 +58,8 @@ pub(super) const CLIENT_DOES_NOT_READ: Explanation = Explanation {
               more than 128 MiB of answers were waiting for the clients of a shard, and this one read slowest. The \
               line says which.",
     danger: "Only that client is affected. Its answers would otherwise fill the memory of the node.",
-    done: "Closed the connection. Commands that the client had sent are still carried out at most once, and its \
-           session can fetch the results over a new connection.",
+    done: "The node closed the connection. Commands that the client had sent are still carried out at most once, and \
+           its session can fetch the results over a new connection.",
     remedy: "Check the client for a thread that hangs, or a loop that only sends. It must read while it writes, and \
              should have fewer requests under way.",
     avoid: "Do not treat the closed connection as a failed command: the session knows what became of it.",
@@ -66,14 +67,14 @@ pub(super) const CLIENT_DOES_NOT_READ: Explanation = Explanation {
 };
 
 pub(super) const TOO_MANY_CONNECTIONS: Explanation = Explanation {
-    meaning: "The node has no place for another connection. A shard takes at most 8192 clients, or fewer if the limit \
-              of open files is low; the line gives the number. Further clients are refused during the greeting \
-              (M402), while up to 16 operators still get in. This code means that the 256 extra places for peers and \
-              greetings are taken as well.",
+    meaning: "The node has reached its connection limit. A shard takes at most 8192 clients, or fewer if the limit of \
+              open files is low; the line gives the number. Further clients are refused during the greeting (M402), \
+              while up to 16 operators still get in. This code means that the 256 extra slots for peers and greetings \
+              are taken as well.",
     danger: "New clients have to wait until others leave. Open connections and the files of the node are not \
              affected.",
-    done: "Closed the connection that had been silent longest since it was made, or was closing most slowly, because \
-           the new one may be a peer. If there was none, it closed the new one.",
+    done: "The node closed the connection that had been silent longest since it was made, or was closing most slowly, \
+           because the new one may be a peer. If there was none, it closed the new one.",
     remedy: "Find out who opens so many connections (`ss -tn`). Let clients share connections: one carries up to \
              65536 sessions. If the number in the line is below 8192, raise LimitNOFILE= and restart the node when it \
              suits you.",
@@ -87,7 +88,8 @@ pub(super) const PEER_UNREACHABLE: Explanation = Explanation {
               hear from a member, although both answer you.",
     danger: "If the other node is down or cut off, its groups can survive one failure less. Groups without a majority \
              stand still.",
-    done: "Keeps trying to connect, at least once a second, and sends the missing entries when the peer is back.",
+    done: "The node keeps trying to connect, at least once a second, and sends the missing entries when the peer is \
+           back.",
     remedy: "Check `margay status`, and start the node if it is down. If it runs, check from this host that its \
              address can be reached, including firewalls and host names on both sides. If it takes the connection \
              but sends no hello, its process is suspended or hangs, or another program has its port.",
@@ -107,7 +109,7 @@ pub(super) const ACCEPT_FAILED: Explanation = Explanation {
     meaning: "The kernel does not accept connections for this process, usually because it is out of file descriptors \
               or memory. The line gives the reason.",
     danger: "New clients and peers cannot connect. Open connections continue.",
-    done: "Tries again every ten milliseconds, and accepts connections as soon as it can.",
+    done: "The node tries again every ten milliseconds, and accepts connections as soon as it can.",
     remedy: "For EMFILE, raise LimitNOFILE= of the service. For ENFILE, raise the sysctl fs.file-max. For ENOMEM, \
              find out what uses the memory. Then restart the node.",
     avoid: "Do not wait for it to pass while clients come and go: the limit will be reached again.",
@@ -120,8 +122,8 @@ pub(super) const CONNECTION_VANISHED: Explanation = Explanation {
               two broke. The line names the peer, or the address of the client.",
     danger: "If it was a client, none for the cluster: its sessions wait for it until their timeout. If it was a \
              peer, its groups can survive one failure less.",
-    done: "Closed the connection to free its place. Keeps trying to reach a peer. A client can continue its session \
-           over a new connection.",
+    done: "The node closed the connection to free its slot, and keeps trying to reach a peer. A client can continue \
+           its session over a new connection.",
     remedy: "For a peer, check whether its host runs and whether the network between the two works. If clients \
              keep disappearing, look for a firewall or NAT that forgets idle connections.",
     avoid: "Do not restart this node: it has already given up the lost connection.",
@@ -133,8 +135,8 @@ pub(super) const NAME_UNRESOLVED: Explanation = Explanation {
               address that is used instead. It is logged once each time the peer is away.",
     danger: "The peer is still reached if its address has not changed. If it has moved, or if this node has just \
              started, the peer cannot be reached, and its groups can survive one failure less.",
-    done: "Uses the last address of the peer, if it was reached since this process started. Looks the name up again \
-           before every attempt, at least once a second.",
+    done: "The node uses the last address of the peer, if it was reached since this process started. It looks the name \
+           up again before every attempt, at least once a second.",
     remedy: "Make the name resolve on this host: check `getent hosts NAME`, /etc/hosts and the name service. The \
              node uses the new address without a restart.",
     avoid: "Do not restart this node: it would forget the last addresses of its peers.",
@@ -147,10 +149,10 @@ pub(super) const SHARD_TAKES_NO_CONNECTIONS: Explanation = Explanation {
               names the address and the shard.",
     danger: "This node does not serve the groups of that shard. If they have a quorum elsewhere, other nodes lead \
              them meanwhile.",
-    done: "Closed the connection. Clients and peers try again by themselves.",
+    done: "The node closed the connection. Clients and peers try again by themselves.",
     remedy: "Check in `margay status` whether the shard answers. After a start it does so once it has read its log. \
              If it hangs, see M215.",
-    avoid: "Do not raise the limits of connections: there are enough places.",
+    avoid: "Do not raise the connection limits: they are not the cause.",
     concerns: &["margay status", "M215", "M406"],
 };
 
@@ -160,9 +162,9 @@ pub(super) const FRAME_UNFINISHED: Explanation = Explanation {
               more than 128 MiB, and this client held the largest share for the longest time.",
     danger: "Only that client is affected: its request was never carried out. Unfinished requests would otherwise \
              fill the memory of the node.",
-    done: "Closed the connection and discarded the unfinished request.",
-    remedy: "Check the client and its network: a process that is suspended, or a line slower than 4 KiB per second. \
-             If nobody knows the address, block it.",
+    done: "The node closed the connection and discarded the unfinished request.",
+    remedy: "Check the client and its network: a process that is suspended, or a link slower than 4 KiB per second. If \
+             nobody knows the address, block it.",
     avoid: "Do not write your own protocol code for this: the client libraries always send whole requests.",
     concerns: &["margay status", "M403", "M404"],
 };
@@ -172,7 +174,8 @@ pub(super) const PEER_DOES_NOT_READ: Explanation = Explanation {
               its host and the network work, but the process does not: it is suspended, or one of its shards \
               hangs.",
     danger: "Groups with a member on that node can survive one failure less.",
-    done: "Closed the connection and keeps trying to connect. The missing entries are sent when the peer is back.",
+    done: "The node closed the connection and keeps trying to connect. The missing entries are sent when the peer is \
+           back.",
     remedy: "Check the other node: `margay status` says whether it answers, and its own log may say why it does not. \
              If the process was suspended, resume it (SIGCONT).",
     avoid: "Do not restart this node: it is the one that works.",

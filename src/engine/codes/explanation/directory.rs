@@ -3,12 +3,12 @@
 use super::Explanation;
 
 pub(super) const DIRECTORY_LOCKED: Explanation = Explanation {
-    meaning: "Another process uses the data directory. The facts name its process id, as the lock file has it. That \
-              process may have ended already: the kernel keeps the lock while its last writes are under way, and a \
-              start waits ten seconds for them. If the facts name a marker instead, the process came through another \
-              mount, such as one of FUSE, and only you can tell whether it has ended.",
+    meaning: "Another process uses the data directory. The details of the message name its process id, as the lock \
+              file has it. That process may have ended already: the kernel keeps the lock while its last writes are \
+              under way, and a start waits ten seconds for them. If the details name a marker instead, the process \
+              came through another mount, such as one of FUSE, and only you can tell whether it has ended.",
     danger: "Two processes on one directory would destroy the data. The lock prevents that.",
-    done: "Changed nothing, and left the other process alone.",
+    done: "Margay changed nothing, and left the other process alone.",
     remedy: "If the other process is this node, it is already running: see `margay status`. If it should not run, \
              stop it and start again. If it has ended, its writes hang: check the disk. Two nodes on one host each \
              need a directory and a port of their own.",
@@ -22,7 +22,7 @@ pub(super) const NOT_FORMATTED: Explanation = Explanation {
               before `cluster.found_until`, and never under systemd.",
     danger: "If there used to be a node here, its disk is probably not mounted. Formatting would create a different \
              node, which has none of the old one's data.",
-    done: "Changed nothing.",
+    done: "Margay changed nothing.",
     remedy: "For a new node, run `margay format --data DIR`. For an existing one, mount its disk at the path that \
              `margay config show --sources` prints.",
     avoid: "Do not run `format` in the script that starts the service: if the disk is not mounted one day, the script \
@@ -34,8 +34,8 @@ pub(super) const FOREIGN_FILE: Explanation = Explanation {
     meaning: "The data directory contains a file that Margay did not create: a core dump, notes, or the output of \
               `nohup`. The line names it.",
     danger: "The file takes space that the logs need. Margay neither reads nor changes it.",
-    done: "Named the file and continued. Margay refuses to start only if `data` is the folder of a single log, with \
-           its segments: then the node is one level higher.",
+    done: "Margay named the file and continued. It refuses to start only if `data` is the folder of a single log, \
+           with its segments: then the node is one level higher.",
     remedy: "Move the file elsewhere when you can; the server may keep running. Margay's own are manifest.a, \
              manifest.b, manifest.new, nodes.a, nodes.b, lock, probe, and folders named log- and a number. lost+found \
              may stay.",
@@ -44,10 +44,10 @@ pub(super) const FOREIGN_FILE: Explanation = Explanation {
 };
 
 pub(super) const NEWER_FORMAT: Explanation = Explanation {
-    meaning: "A later version of Margay wrote the manifest of this node, in a format that this binary does not know. \
-              The facts name both formats.",
+    meaning: "A later version of Margay wrote the manifest of this node, or the plan in a folder of `margay dev`, in a \
+              format that this binary does not know. The details of the message name both formats.",
     danger: "The node does not start. A binary that guessed at the format would destroy it.",
-    done: "Read the version in the manifest and changed nothing.",
+    done: "Margay read the version in the manifest and changed nothing.",
     remedy: "Start the version that wrote it, or a later one. `margay --version` prints the version of a binary.",
     avoid: "Do not edit the manifest. Do not format the directory to go back to the old version: that creates a blank \
             node and loses the data.",
@@ -60,17 +60,18 @@ pub(super) const OTHER_CLUSTER: Explanation = Explanation {
               code.",
     danger: "The directory does no harm in the wrong cluster, because every message names its cluster. But its own \
              cluster lacks a node.",
-    done: "Nothing. The directories are unchanged.",
+    done: "Margay left the directories unchanged.",
     remedy: "Start the node with its own data directory, or use the addresses of its own cluster.",
     avoid: "Do not format the directory: it may be the only copy of what the other cluster needs.",
     concerns: &["data", "--data", "M402", "--endpoints"],
 };
 
 pub(super) const DIRECTORY_NOT_EMPTY: Explanation = Explanation {
-    meaning: "`format` needs an empty directory, and this one contains files. The facts name them.",
+    meaning: "`format` needs an empty directory, and this one contains files. The details of the message name them. \
+              The command that generates a new project also reports this code if its target folder is not empty.",
     danger: "If there is a node in the directory, formatting would lose all its data. That is why it is refused.",
-    done: "Changed nothing.",
-    remedy: "If the facts name manifest files, there is a node in the directory: start it with `margay run --data \
+    done: "Margay changed nothing.",
+    remedy: "If the details name manifest files, there is a node in the directory: start it with `margay run --data \
              DIR`. Otherwise choose another directory, or empty this one if you know what is in it.",
     avoid: "Do not empty the directory of a node to give it a fresh start: a group may need that node for its \
             majority.",
@@ -78,10 +79,10 @@ pub(super) const DIRECTORY_NOT_EMPTY: Explanation = Explanation {
 };
 
 pub(super) const PERMISSION_DENIED: Explanation = Explanation {
-    meaning: "This user may not read or write the data directory, or may not listen on a port below 1024. The facts \
-              name the path or the address, and the id of the user.",
+    meaning: "This user may not read or write the data directory, or may not listen on a port below 1024. The details \
+              of the message name the path or the address, and the id of the user.",
     danger: "The node does not start. Nothing else is affected.",
-    done: "Changed nothing.",
+    done: "Margay changed nothing.",
     remedy: "For a path, give the directory and its contents to the user that runs the server (`chown -R`), or run \
              the server as their owner. For a port, choose one above 1023. `id -u` prints the id of a user.",
     avoid: "Do not run the server as root because that works, and do not make the directory writable for everyone: \
@@ -93,7 +94,7 @@ pub(super) const READ_ONLY: Explanation = Explanation {
     meaning: "The file system of the data directory is mounted read-only, or the kernel switched it to read-only \
               after an error of the device.",
     danger: "The node does not start, because it could not store anything. After an error, the device may be failing.",
-    done: "Changed nothing.",
+    done: "Margay changed nothing.",
     remedy: "First check `dmesg` for errors of the device. If there are none, mount the file system for writing \
              (`mount -o remount,rw`) and start again. If there are, check the file system or replace the device.",
     avoid: "After an error, do not mount the file system for writing before it was checked.",
@@ -105,8 +106,9 @@ pub(super) const IDENTITY_DAMAGED: Explanation = Explanation {
               promised to others.",
     danger: "This node is lost as a member. Its groups continue as long as each has a majority, but they can survive \
              one failure less.",
-    done: "Refused to start and changed nothing. A single damaged copy would have been restored from the other one.",
-    remedy: "Check that the other nodes are well (`margay status`), keep a copy of the directory, and find out what \
+    done: "Margay refused to start and changed nothing. A single damaged copy would have been restored from the other \
+           one.",
+    remedy: "Check that the other nodes are healthy (`margay status`), keep a copy of the directory, and find out what \
              damaged both copies: the device or a person. Leave the node down, and put a blank one with another \
              directory in its place: `margay node replace`.",
     avoid: "Do not copy the manifest of another node: two nodes with one identity can lose acknowledged data. Do not \
@@ -120,11 +122,11 @@ pub(super) const DIRECTORY_FAILED: Explanation = Explanation {
               one node found damage in its log, or this version cannot read a group.",
     danger: "The node does not start, or stops. Its data is still there. In a cluster of one node it is the only \
              copy.",
-    done: "Stopped. Nothing that was durable before has changed.",
-    remedy: "It depends on the reason: free space on the disk, mount it, put back what was moved, or start the \
-             version of Margay that wrote the group. If data is damaged and the cluster has other nodes, leave this \
-             node down and check that they are well (`margay status`). If there are no other nodes, copy the \
-             directory before you do anything else.",
+    done: "Margay stopped. Nothing that was durable before has changed.",
+    remedy: "It depends on the reason: free space on the disk, mount it, put back what was moved, or start the version \
+             of Margay that wrote the group. If data is damaged and the cluster has other nodes, leave this node down \
+             and check that they are healthy (`margay status`). If there are no other nodes, copy the directory before \
+             you do anything else.",
     avoid: "Do not delete single files or folders in the directory: a log that lacks a segment is damaged.",
     concerns: &["data", "margay status", "margay run", "M210"],
 };

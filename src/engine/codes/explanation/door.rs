@@ -3,10 +3,10 @@
 use super::Explanation;
 
 pub(super) const DOOR_EXPOSED: Explanation = Explanation {
-    meaning: "A door, which is the gateway or the door for the clients of etcd, was told to listen on an address that \
-              other hosts can reach. It does not ask its clients for certificates.",
+    meaning: "The JSON gateway or the etcd proxy (both are called doors) was told to listen on an address that other \
+              hosts can reach. It does not ask its clients for certificates.",
     danger: "Whoever reaches the address could read and change all that the door serves.",
-    done: "Refused to start. Nothing was changed.",
+    done: "The door refused to start. Nothing was changed.",
     remedy: "Run a door on each host that has clients, at 127.0.0.1, or give it `--cert-file`, `--key-file` \
              and `--trusted-ca-file`. If only trusted hosts can reach the address, add `--insecure`.",
     avoid: "Do not open a door to a network that you do not control.",
@@ -17,21 +17,21 @@ pub(super) const DOOR_NOT_LISTENING: Explanation = Explanation {
     meaning: "The gateway or the door for the clients of etcd cannot listen on its address: another process already \
               does, or no interface of this host has the address.",
     danger: "If the other process is an etcd, clients reach that one and write there.",
-    done: "Refused to start. Nothing was changed.",
+    done: "The door refused to start. Nothing was changed.",
     remedy: "Find the process that has the port: `ss -ltnp`. Stop it, or give the door another address.",
     avoid: "Do not give a client the addresses of both an etcd and a door: they have different data.",
     concerns: &["margay etcd", "margay gateway", "--listen", "margay dev"],
 };
 
 pub(super) const DOOR_WITHOUT_STORE: Explanation = Explanation {
-    meaning: "The door for the clients of etcd needs a keyspace of one group with the ready machine `kv`. Either the \
-              keyspace that was named is of another kind, or it is missing and may not be created, or the cluster \
+    meaning: "The door for the clients of etcd needs a keyspace of one group with the built-in machine `kv`. Either \
+              the keyspace that was named is of another kind, or it is missing and may not be created, or the cluster \
               does not offer that machine.",
     danger: "None for the data. The clients of this door are not served.",
-    done: "Refused to start. Nothing was changed.",
-    remedy: "If the keyspace is of another kind, give `--keyspace` a new name: the door creates it. If it is \
-             missing, restore or create it. If the machine is \
-             missing, start a binary with the ready machines on all nodes, and run `margay upgrade finalize`.",
+    done: "The door refused to start. Nothing was changed.",
+    remedy: "If the keyspace is of another kind, give `--keyspace` a new name: the door creates it. If it is missing, \
+             restore or create it. If the machine is missing, start a binary with the built-in machines on all nodes, \
+             and run `margay upgrade finalize`.",
     avoid: "Do not delete the keyspace to free its name before you know who uses it.",
     concerns: &[
         "margay etcd",
@@ -46,7 +46,8 @@ pub(super) const DOOR_DOWN: Explanation = Explanation {
               own. One has ended or hangs, or it waits for its cluster, its keyspace, its port or a usable \
               certificate. `margay health` and the log of the node say which.",
     danger: "Its clients must use another host. The replicas of the node go on.",
-    done: "Starts it again and again, with pauses of up to 8 seconds. A process that hangs is left running.",
+    done: "The node keeps restarting the process, with pauses of up to 8 seconds. A process that hangs is left \
+           running.",
     remedy: "If a port is taken, stop the program that has it, on all hosts. If that was an etcd, import its data \
              afterwards. A door does not serve a store that existed while its port was taken, because that store \
              may lack the writes of the etcd. To serve it all the same, remove the file `port-taken-PORT` from the \

@@ -5,11 +5,11 @@
 use super::Explanation;
 
 pub(super) const OTHER_GROUP: Explanation = Explanation {
-    meaning: "Two nodes have different groups by the same number. Group 0, which gives the numbers, has lost entries: \
-              most of its members got an older copy of their disks back, and created a keyspace in place of one that \
-              they had forgotten. Each group has a stamp, by which nodes notice this.",
-    danger: "One of the two groups lacks members. Its data is still on the nodes that the text names.",
-    done: "Passes nothing of this group between the two nodes, so neither is filled with the data of the other.",
+    meaning: "Two nodes have different groups with the same number. Group 0, which assigns the numbers, has lost \
+              entries: most of its members got an older copy of their disks back, and created a keyspace in place of \
+              one that they had forgotten. Each group has a stamp, by which nodes notice this.",
+    danger: "One of the two groups lacks members. Its data is still on the nodes that the message names.",
+    done: "The two nodes exchange nothing for this group, so neither is overwritten with the data of the other.",
     remedy: "Find out which node had its disk replaced, and whether the newer copy still exists: if so, stop the node \
              and put that copy back. Otherwise choose the history to keep. Stop the nodes that have the other one, \
              give them up with `margay recover apply --all --lost NODES`, and put blank nodes in their places. \
@@ -29,7 +29,8 @@ pub(super) const UNKNOWN_REPLICA: Explanation = Explanation {
               number. Either group 0 has lost the entry that created it, or the keyspace was deleted so long ago that \
               group 0 has forgotten it.",
     danger: "Nobody can use the data of this replica. It occupies room in the log.",
-    done: "Set the replica aside: it takes part in nothing, is not deleted, and is not filled with anything else.",
+    done: "The node set the replica aside: it takes part in nothing, is not deleted, and is not filled with anything \
+           else.",
     remedy: "If the keyspace was deleted on purpose, or you do not need the data, delete the replica with \
              `margay recover drop GROUP --node NODE`. Otherwise see M220. `margay inspect log --group` reads the \
              entries while the node is stopped.",
@@ -41,7 +42,7 @@ pub(super) const OTHER_HISTORY: Explanation = Explanation {
     meaning: "This node created groups that an entry of group 0 asked for. Group 0 now has another entry in that \
               place: it has lost entries that were already carried out.",
     danger: "The node does not know which groups it should have, so it creates none. New keyspaces lack its replicas.",
-    done: "Keeps all replicas that it has, and serves those that group 0 still knows.",
+    done: "The node keeps all replicas that it has, and serves those that group 0 still knows.",
     remedy: "See M220: find the node whose disk was replaced by an older copy, and put the newer copy back.",
     avoid: "Do not create the lost keyspaces again before that.",
     concerns: &["margay health", "margay keyspace list", "M220", "M221"],
@@ -50,7 +51,8 @@ pub(super) const OTHER_HISTORY: Explanation = Explanation {
 pub(super) const GROUPS_DELETED: Explanation = Explanation {
     meaning: "A keyspace was deleted with `margay keyspace delete`, and this node removed its replicas.",
     danger: "None. The data cannot be brought back.",
-    done: "Wrote to the log that the replicas are gone, and freed their room. Their numbers are never given again.",
+    done: "The node wrote to the log that the replicas are gone, and freed their room. Their numbers are never given \
+           again.",
     remedy: "Nothing to do. A keyspace of the same name can be created, and is empty.",
     avoid: "Do not put an older copy of the data directory back to get the data: the node would lose what it promised \
             since.",
@@ -63,33 +65,35 @@ pub(super) const ENTRIES_SET_ASIDE: Explanation = Explanation {
               since moved to other nodes.",
     danger: "Commands that were answered may exist only here. The group has no replica on this node while this one \
              stays, and the log frees no room that it occupies.",
-    done: "Set the replica aside: it takes part in nothing, and no new replica takes its place.",
+    done: "The node set the replica aside: it takes part in nothing, and no new replica takes its place.",
     remedy: "If you need the entries, stop the node and copy its directory; `margay inspect log --group` reads them. \
              Then delete the replica with `margay recover drop GROUP --node NODE`. The node gets a new one.",
-    avoid: "Do not format the node: its other replicas are well.",
+    avoid: "Do not format the node: its other replicas are healthy.",
     concerns: &["margay recover drop", "margay inspect log", "M206"],
 };
 
 pub(super) const GROUP_FORKED: Explanation = Explanation {
-    meaning: "Two runs of `margay recover apply` each kept another replica of this group, because the nodes could not \
-              reach each other and each was declared lost. The text names the ballots of both histories.",
+    meaning: "Two runs of `margay recover apply` each kept a different replica of this group, because the nodes could \
+              not reach each other and each was declared lost. The message names the ballots of both histories.",
     danger: "Both sides answer commands, and a client sees one of them. Whichever goes on, the commands of the other \
              one are lost.",
-    done: "Passes nothing of this group between the two histories. Neither is deleted, and no node ends.",
-    remedy: "`margay recover plan GROUP` shows both. Choose one, and delete each replica of the other with \
-             `margay recover drop GROUP --node NODE`. Those nodes then get new replicas. If group 0 was recovered \
-             twice, each side has given the other up, and is a cluster of its own: stop the nodes of one side, keep \
-             their directories, and put blank nodes in their places with `margay node replace`. The reason stays \
-             until the node that names it is restarted.",
+    done: "The nodes exchange nothing for this group between the two histories. Neither history is deleted, and no \
+           node stops.",
+    remedy: "`margay recover plan GROUP` shows both. Choose one, and delete each replica of the other with `margay \
+             recover drop GROUP --node NODE`. Those nodes then get new replicas. If group 0 was recovered twice, each \
+             side has given the other up, and is a cluster of its own: stop the nodes of one side, keep their \
+             directories, and put blank nodes in their places with `margay node replace`. `margay health` reports the \
+             problem until the node that found it is restarted.",
     avoid: "Do not drop replicas on both sides.",
     concerns: &["margay recover plan", "margay recover drop", "M224"],
 };
 
 pub(super) const REPLICAS_LEFT: Explanation = Explanation {
     meaning: "Groups have moved to other nodes, or have fewer replicas now. Their leaders proved that this node is no \
-              member any more.",
+              longer a member.",
     danger: "None. The remaining members have everything that was committed.",
-    done: "Wrote to the log that the replicas are gone, and freed their room. Clients are sent to the members.",
+    done: "The node wrote to the log that the replicas are gone, and freed their room. Clients are sent to the \
+           members.",
     remedy: "Nothing to do. `margay group list` shows where the groups are.",
     avoid: "Do not put an older copy of the data directory back: the node would lose what it promised since.",
     concerns: &["margay group list", "margay group show"],

@@ -8,8 +8,9 @@ pub(super) const START_WAITS: Explanation = Explanation {
               may come late. The line says which is missing.",
     danger: "The node does not serve while it waits. If the setting has a typing mistake, what it waits for never \
              comes.",
-    done: "Looks four times a second, and starts as soon as it is there. Under the unit of `margay generate systemd` \
-           it waits without a limit. Otherwise it ends after a while with M103 or M111.",
+    done: "The node checks four times a second, and starts as soon as the address and the directory are there. Under \
+           the unit of `margay generate systemd` it waits without a limit. Otherwise it ends after a while with M103 \
+           or M111.",
     remedy: "Compare `margay config show --sources` with `ip address` and `findmnt`. Bring the interface up, mount \
              the disk, or correct the setting and restart.",
     avoid: "Do not format the directory of a member whose disk is only not mounted.",
@@ -19,7 +20,7 @@ pub(super) const START_WAITS: Explanation = Explanation {
 pub(super) const DATA_IN_MEMORY: Explanation = Explanation {
     meaning: "The data directory or one of its logs is on tmpfs, or on a disk that is made of memory, such as zram.",
     danger: "A reboot erases the node. If that happens to a majority, answered commands are lost.",
-    done: "Runs all the same, because that is good enough for tests. `margay status` names the node.",
+    done: "The node runs anyway, because that is good enough for tests. `margay status` names the node.",
     remedy: "Stop the node, move its directory to ext4 or XFS on a disk, and set `data` to it. `margay check disk` \
              tests the new place.",
     avoid: "Do not keep data that matters in such a cluster.",
@@ -31,7 +32,7 @@ pub(super) const NO_FLUSHES: Explanation = Explanation {
               then leaves data in the cache of the disk.",
     danger: "Unless that cache survives a power cut, answered commands are lost and the log is damaged, perhaps on \
              all nodes at once.",
-    done: "Runs, and reports its durability as unproven. `margay status` names the node.",
+    done: "The node runs, and reports its durability as unproven. `margay status` names the node.",
     remedy: "Take the option out of /etc/fstab, mount the file system again, and restart the node.",
     avoid: "Do not keep the option for speed: a disk with a protected cache gains next to nothing from it.",
     concerns: &["data", "margay check disk"],
@@ -41,7 +42,7 @@ pub(super) const OTHER_OWNER: Explanation = Explanation {
     meaning: "This process runs as root, and the data directory belongs to another user. Files that it creates belong \
               to root.",
     danger: "The next start as that user fails with M116.",
-    done: "Goes on, and changes no owner.",
+    done: "The process goes on, and changes no owner.",
     remedy: "Stop the node, and give the files back with the command in the line. Then run `margay check config` as \
              the user of the service.",
     avoid: "Do not run the node of a service as root to try something. Use `sudo -u USER`.",
@@ -52,7 +53,7 @@ pub(super) const FILE_OVERRIDDEN: Explanation = Explanation {
     meaning: "A setting is in the configuration file and in the environment, with different values. The variable \
               wins. The unit of `margay generate systemd` may set one.",
     danger: "The line in the file has no effect.",
-    done: "Uses the value of the variable.",
+    done: "Margay uses the value of the variable.",
     remedy: "Remove one of the two. For a generated unit, generate it again: it leaves out what the file sets. \
              `systemctl cat` shows the variables of a service.",
     avoid: "Do not expect a restart alone to apply the line.",
@@ -61,10 +62,12 @@ pub(super) const FILE_OVERRIDDEN: Explanation = Explanation {
 
 pub(super) const DOUBTFUL_VALUE: Explanation = Explanation {
     meaning: "A setting has a valid value that people often write with another meaning: a bare number of a core, a \
-              path with `~`, names without commas, or a port of `listen` that no node of `cluster.nodes` has.",
-    danger: "The node gets one shard for good, looks in another directory, knows no administrator, or is never found \
-             by the other founders.",
-    done: "Uses the value as it is written.",
+              path with `~`, names without commas, or a port of `listen` that no node of `cluster.nodes` has. The code \
+              also warns of a `cluster.found_until` that lies too far ahead, and of etcd's environment variables, \
+              which `margay etcd` ignores.",
+    danger: "Depending on the setting, the node gets one shard permanently, looks in another directory, knows no \
+             administrator, or is never found by the other founders.",
+    done: "Margay uses the value as it is written.",
     remedy: "Write it as the message says. If the value is what you mean, there is nothing to do.",
     avoid: "Do not start a new node before its cores are right: its directory keeps the number of shards.",
     concerns: &[
@@ -76,11 +79,11 @@ pub(super) const DOUBTFUL_VALUE: Explanation = Explanation {
 };
 
 pub(super) const CORES_CROWDED: Explanation = Explanation {
-    meaning: "The node has more shards than cores, or than the quota of its control group pays for. Or the whole \
-              process is confined to isolated cores, between which the kernel moves no thread. Or the host has \
-              isolated cores, which `--cores auto` does not take.",
+    meaning: "The node has more shards than cores, or than the quota of its control group allows. Or the whole process \
+              is confined to isolated cores, between which the kernel moves no thread. Or the host has isolated cores, \
+              which `--cores auto` does not take.",
     danger: "None for data. Shards wait for the processor, so commands are slow and leaders may change.",
-    done: "Runs with the number of shards that its directory has.",
+    done: "The node runs with the number of shards that its directory has.",
     remedy: "Give the node more cores or a higher quota, or replace it by a node with fewer shards. Name isolated \
              cores in `--cores` only, and leave the process on the others.",
     avoid: "Do not name isolated cores in CPUAffinity= of the service.",
@@ -91,8 +94,9 @@ pub(super) const MANAGER_NOT_NOTIFIED: Explanation = Explanation {
     meaning: "NOTIFY_SOCKET is set, but the node cannot send to it. The variable may be inherited, or a sandbox hides \
               the socket. Names that begin with @ are not supported.",
     danger: "A service manager that waits for the node never sees it ready, or ends it when its watchdog runs out.",
-    done: "Serves, and goes on trying.",
-    remedy: "Let the service reach the socket, and allow AF_UNIX. If the node is no service, unset the variable.",
+    done: "The node serves requests, and keeps trying to send its notifications.",
+    remedy: "Let the service reach the socket, and allow AF_UNIX. If the node does not run as a service, unset the \
+             variable.",
     avoid: "Do not turn the watchdog off for this.",
     concerns: &[
         "RestrictAddressFamilies=",
@@ -106,8 +110,8 @@ pub(super) const COPY_ON_WRITE: Explanation = Explanation {
               the attribute C. btrfs and XFS do for blocks that a copy or a snapshot shares. \
               A sparse copy has holes.",
     danger: "If the disk gets full, the node ends (M201) instead of refusing commands. Nothing acknowledged is lost.",
-    done: "Marked its folders so that new files are not copied, and filled holes and unshared blocks \
-           as far as it could.",
+    done: "The node marked its folders so that new files are not copied, and filled holes and unshared blocks as far \
+           as it could.",
     remedy: "Keep room free on this disk. Delete the copy or the snapshot. On btrfs, stop the node, make a new \
              directory, give it `chattr +C`, copy all into it without reflinks, and put it in place of the old one.",
     avoid: "Do not back up a node with snapshots: use `margay backup create`.",
@@ -119,7 +123,7 @@ pub(super) const LARGE_PAGES: Explanation = Explanation {
               Writing a batch may write its acknowledged neighbours again.",
     danger: "On a disk that damages what it writes during a power cut, those neighbours can be damaged, too. The node \
              then needs other members for its repair.",
-    done: "Runs, and syncs each batch as usual.",
+    done: "The node runs, and syncs each batch as usual.",
     remedy: "Use a file system with direct I/O, a kernel with pages of 4 KiB, or a disk with power-loss protection.",
     avoid: "Do not run all members of a group like this on one power supply.",
     concerns: &["io.direct", "M102"],
@@ -129,7 +133,7 @@ pub(super) const DISK_TOO_SMALL: Explanation = Explanation {
     meaning: "The first start makes a log for each shard. An empty log takes two segments and its spares, 256 MiB by \
               default, and the disk has less room than all of them need.",
     danger: "The node does not start. It has no data yet.",
-    done: "Stopped before it made a log.",
+    done: "The node stopped before it made a log.",
     remedy: "Name fewer --cores, lower `log.segment_bytes`, or use a larger disk.",
     avoid: "Do not let the empty logs fill the disk: data and checkpoints need room, too.",
     concerns: &["shards.cores", "log.segment_bytes", "log.spares"],
@@ -139,7 +143,7 @@ pub(super) const FEWER_SHARDS: Explanation = Explanation {
     meaning: "With a shard for each core, the empty logs would take more than half of the free disk space, or the \
               node would need more open files than it may have.",
     danger: "None for data. The directory keeps its number of shards, even if it gets more room later.",
-    done: "Starts with as many shards as fit.",
+    done: "The node starts with as many shards as fit.",
     remedy: "For more shards, make room or raise `ulimit -n`, and format a new directory before the node joins.",
     avoid: "Do not delete the directory of a node that has joined a cluster: let it leave first.",
     concerns: &["shards.cores", "log.segment_bytes", "LimitNOFILE="],
@@ -151,7 +155,7 @@ pub(super) const CLUSTER_MISMATCH: Explanation = Explanation {
               cluster.",
     danger: "A host may have the file or the disk of another cluster. The cluster may also have fewer nodes than you \
              believe, and so survive fewer failures.",
-    done: "Only warns. A member stays in the cluster that its data directory names.",
+    done: "Margay only warns. A member stays in the cluster that its data directory names.",
     remedy: "Correct `cluster.name`, or mount the right disk. Add a blank node with `margay node join`. Remove the \
              address of a node that has left from `--endpoints` or `MARGAY_ENDPOINTS`.",
     avoid: "Do not empty the data directory of a member to change the name of its cluster.",
@@ -164,7 +168,7 @@ pub(super) const FOUNDING_WAITS: Explanation = Explanation {
               listened for five seconds without being contacted by a member of an existing cluster. The log line \
               says what is missing.",
     danger: "None. A blank node has no data and no vote.",
-    done: "Asks the nodes again and again. It never takes the place of a member by itself.",
+    done: "The node keeps polling the other nodes. It never takes the place of a member by itself.",
     remedy: "For a new cluster, start all nodes with the same settings, or run `margay bootstrap`. If the cluster \
              exists, mount the disk of this node; if that is lost, run `margay node replace`. A node that is not a \
              member, or has left, needs `margay node join`. If a disk was lost before the cluster ever held data, \

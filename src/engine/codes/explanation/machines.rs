@@ -17,9 +17,9 @@ pub(super) const TYPE_FLAWED: Explanation = Explanation {
 };
 
 pub(super) const TYPES_CHANGED: Explanation = Explanation {
-    meaning: "This binary has other types for a version of the machine than the cluster or the saved file, other than \
-              by a new operation, or a new variant at the end of an enum.",
-    danger: "It would read stored data as something else. So a node with it refuses the groups of that machine (M214).",
+    meaning: "The types that this binary has for a version of the machine differ from those in the cluster or in the \
+              saved file. Only two differences are allowed: a new operation, and a new variant at the end of an enum.",
+    danger: "The binary would misread stored data, so a node that runs it refuses the groups of that machine (M214).",
     done: "Nothing was changed.",
     remedy: "Undo the change. Add a new operation in its place, or convert the state in a new version.",
     avoid: "Do not roll this binary out: each node that gets it stops serving those groups.",

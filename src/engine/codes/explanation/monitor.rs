@@ -29,7 +29,7 @@ pub(super) const HTTP_REFUSED: Explanation = Explanation {
     meaning: "The node cannot listen on the address in `http.listen`: another process already does, no interface of \
               this host has the address, or this user may not use the port.",
     danger: "The node does not start. If it ran without the port, probes would ask whoever has it.",
-    done: "Stopped before it wrote anything.",
+    done: "The node stopped before it wrote anything.",
     remedy: "Find the other process with `ss -ltnp`, or choose another address. Each node on one host needs a port \
              of its own. With `--set http.listen=off` the node runs without metrics, probes and page.",
     avoid: "Without TLS, do not open the port to networks that you do not trust.",

@@ -4,14 +4,14 @@
 use super::Explanation;
 
 pub(super) const ZONE_STOPS_GROUPS: Explanation = Explanation {
-    meaning: "One zone has so many voters of these groups that the others are no quorum, although the cluster \
-              has enough zones to avoid it. It happens when a zone returns after `dead_after`, or when zones \
-              are set after the keyspaces were created.",
+    meaning: "One zone has so many voters of these groups that the others do not form a quorum, although the cluster \
+              has enough zones to avoid it. It happens when a zone returns after `dead_after`, or when zones are set \
+              after the keyspaces were created.",
     danger: "If that zone fails, these groups stop until it returns.",
-    done: "Nothing: replicas move only when an operator asks for it, or a node is dead.",
+    done: "Margay moved nothing: replicas move only when an operator asks for it, or a node is dead.",
     remedy: "Run `margay group rebalance --apply`. `margay node stop-check` with the nodes of the zone names \
              the groups.",
-    avoid: "Do not remove the zones of the nodes to make the reason go away.",
+    avoid: "Do not remove the zones of the nodes to make the warning go away.",
     concerns: &["margay group rebalance", "margay node stop-check"],
 };
 
@@ -38,18 +38,18 @@ pub(super) const DRAIN_FORGOTTEN: Explanation = Explanation {
               replicas. That is as intended while its host is being serviced.",
     danger: "If the drain is forgotten, the node cannot take the replicas of a dead node, and `margay node \
              stop-check` counts it as stopped.",
-    done: "Nothing. A drain lasts through restarts, until an operator ends it.",
+    done: "The node stays drained. A drain lasts through restarts, until an operator ends it.",
     remedy: "When the work on the host is done, run `margay node undrain`.",
     avoid: "Do not drain the next node before this one is active again.",
     concerns: &["margay node undrain", "margay node stop-check"],
 };
 
 pub(super) const WOULD_LOSE_WRITES: Explanation = Explanation {
-    meaning: "The verb would shut out a data directory for good, and the groups that it lists have no quorum of \
+    meaning: "The command would permanently exclude a data directory, and the groups that it lists have no quorum of \
               intact voters without it. That directory may have the only copy of writes that were acknowledged.",
     danger: "With `--lose-writes` these writes are gone. A group of which no other node has a replica loses \
              everything.",
-    done: "Changed nothing.",
+    done: "The command changed nothing.",
     remedy: "Start the node with its data, if that is possible at all; then no write is lost. If its data is \
              lost for good, repeat the command with `--lose-writes`.",
     avoid: "Do not put `--lose-writes` into a script.",

@@ -7,7 +7,7 @@ pub(super) const NAME_NOT_RESOLVED: Explanation = Explanation {
               error.",
     danger: "Only this command is affected; nothing was sent. If nodes cannot resolve each other's names, they log \
              M410.",
-    done: "Changed nothing.",
+    done: "The command changed nothing.",
     remedy: "Check the spelling, try `getent hosts NAME`, or use the IP address.",
     avoid: "Do not form a cluster with names that resolve only on your own host: the nodes use these names to \
             reach each other.",
@@ -20,7 +20,7 @@ pub(super) const UNREACHABLE: Explanation = Explanation {
               status` the line names a node of the cluster.",
     danger: "A command that fails with this code has changed nothing. If a node of the cluster is down, its groups \
              can survive one failure less, and with more nodes down they may lose their quorum.",
-    done: "Tried every node that was named. Servers try to reach a lost peer again at least once a second.",
+    done: "The command tried every node that was named. Servers try to reach a lost peer again at least once a second.",
     remedy: "Start the node, or correct the address. If the node runs, its log says whether it listens on another \
              address than the cluster knows (M146). Without --endpoints, commands ask the node on this host.",
     avoid: "Do not restart the nodes that do answer: they may be the majority that is left.",
@@ -39,7 +39,7 @@ pub(super) const TIMED_OUT: Explanation = Explanation {
               refused it.",
     danger: "None by itself. If a cluster does not answer, it may have no leader: too few nodes are up, or they \
              cannot reach each other.",
-    done: "Repeated the request until --timeout was over, as long as the answer could still change.",
+    done: "The command repeated the request until --timeout was over, as long as the answer could still change.",
     remedy: "Run `margay status`, which shows groups without a leader and nodes that are down. If the nodes are only \
              busy, repeat the command with a longer --timeout.",
     avoid: "Do not assume that the node is dead. Do not restart nodes one after the other to see whether it helps: \
@@ -48,10 +48,10 @@ pub(super) const TIMED_OUT: Explanation = Explanation {
 };
 
 pub(super) const OTHER_PROTOCOL: Explanation = Explanation {
-    meaning: "The other side is Margay, but the two versions have no version of the protocol in common. The facts say \
-              which versions the other side speaks.",
+    meaning: "The other side is Margay, but the two versions have no version of the protocol in common. The details of \
+              the message say which versions the other side speaks.",
     danger: "None. Nothing was misread.",
-    done: "Closed the connection after the greeting. No request was sent.",
+    done: "The command closed the connection after the greeting. No request was sent.",
     remedy: "Use a binary of the cluster's version. `margay --version` prints the version of this one.",
     avoid: "Do not replace the binaries of the cluster in order to run a command.",
     concerns: &["--endpoints", "margay status"],
@@ -61,7 +61,7 @@ pub(super) const NOT_MARGAY: Explanation = Explanation {
     meaning: "Something answers at the address, but it does not speak Margay's protocol: a web server, a proxy, or \
               another program on that port.",
     danger: "None. No request was sent. The other program may have logged a strange connection.",
-    done: "Sent a greeting, and closed the connection when the answer was not one of Margay's.",
+    done: "The command sent a greeting, and closed the connection when the answer was not one of Margay's.",
     remedy: "Use the address of a Margay node. The port is 7400 unless `listen` says otherwise.",
     avoid: "Do not put an HTTP proxy in front of a node: clients need a plain TCP connection.",
     concerns: &["--endpoints", "MARGAY_ENDPOINTS", "listen"],
@@ -71,9 +71,11 @@ pub(super) const OUTCOME_UNKNOWN: Explanation = Explanation {
     meaning: "The request was sent, but no answer said what became of it: the connection broke, or the leader lost \
               its leadership. The request may have been carried out, may still be carried out later, or may be lost.",
     danger: "If you assume that it failed and do something else instead, both may happen.",
-    done: "Repeated the request until --timeout was over, which is safe, but got no answer.",
-    remedy: "Repeat exactly the same command. Repeating bootstrap and keyspace create is safe, and the answer says \
-             whether it had been done before. Or check: `margay keyspace list`, `margay status`.",
+    done: "The command repeated the request until --timeout was over, which is safe, but got no answer.",
+    remedy: "If the command writes data, check what is there now, and repeat it only if it had no effect: a second run \
+             is a new request. It is safe to repeat exactly the same `margay bootstrap` or `margay keyspace create`, \
+             and the answer says whether it had been done before. `margay keyspace list` and `margay status` show the \
+             current state.",
     avoid: "Do not change the name or an option when you repeat the command: that makes it a different request, and \
             both may be carried out.",
     concerns: &["--timeout", "margay keyspace list", "margay status"],
@@ -81,10 +83,10 @@ pub(super) const OUTCOME_UNKNOWN: Explanation = Explanation {
 
 pub(super) const OTHER_ADDRESS: Explanation = Explanation {
     meaning: "The node runs, but it does not listen on the address that its cluster has for it: it was started with \
-              another `listen`. The text names both addresses.",
+              another `listen`. The message names both addresses.",
     danger: "Other nodes and clients use the old address and cannot reach this node. It may still connect to other \
              nodes by itself; then only clients miss it.",
-    done: "Started anyway, because a port forward may lead from the known address to this one.",
+    done: "The node started anyway, because a port forward may lead from the known address to this one.",
     remedy: "Start the node with the address that the cluster knows: `margay run --set listen=HOST:PORT`. Or give \
              the cluster the new one: `margay node move`, with `--all` if several nodes have moved. If you use a port \
              forward, there is nothing to do.",
@@ -101,9 +103,10 @@ pub(super) const OTHER_ADDRESS: Explanation = Explanation {
 
 pub(super) const WRONG_CLUSTER: Explanation = Explanation {
     meaning: "You have named a cluster with --cluster or MARGAY_CLUSTER, but all endpoints that answer belong to \
-              clusters with other names. The facts list them.",
+              clusters with other names. The details of the message list them. A door or gateway that a node has \
+              started reports this code if a node of another cluster answers at that node's address.",
     danger: "None. Without the name, the command would have used one of those clusters.",
-    done: "Asked each endpoint for the name of its cluster, and nothing else.",
+    done: "The command asked each endpoint for the name of its cluster, and nothing else.",
     remedy: "Correct the endpoints or the name. If an address has passed to another cluster, take it out of your list.",
     avoid: "Do not leave the name out to make the command run.",
     concerns: &["--cluster", "--endpoints", "MARGAY_ENDPOINTS"],
@@ -111,10 +114,10 @@ pub(super) const WRONG_CLUSTER: Explanation = Explanation {
 
 pub(super) const OUT_OF_REACH: Explanation = Explanation {
     meaning: "Some nodes answer at your endpoints but not at their own addresses, as behind forwarded ports. This node \
-              answers at neither. It may be down, or well.",
+              answers at neither. It may be down, or only unreachable from here.",
     danger: "Commands from here fail for the groups that it leads. The state of groups that have no replica on the \
              other nodes is unknown.",
-    done: "Asked the other nodes at their endpoints, and believed what they say about leaders.",
+    done: "The command asked the other nodes at their endpoints, and believed what they say about leaders.",
     remedy: "Forward one port for each node and name all of them in --endpoints, or run the command in the network \
              of the nodes.",
     avoid: "Do not restart or replace the node before you have looked at it from its own network.",

@@ -7,7 +7,8 @@ pub(super) const OLDER_DISK_IN_USE: Explanation = Explanation {
               voting until they have caught up. This group has no quorum without the replica, so the replica \
               keeps its vote.",
     danger: "Writes that were acknowledged after the copy of the disk was made may be missing from this group.",
-    done: "Kept the group in service, and named it. M209 stays after a restart, until an operator acknowledges it.",
+    done: "The node kept the group in service, and named it. M209 stays after a restart, until an operator \
+           acknowledges it.",
     remedy: "If the newer directory still exists, `margay backup create --data` saves its keyspaces, and `margay \
              restore` brings them back. Otherwise compare the keyspace with its last backup. Then run `margay group \
              acknowledge`.",
@@ -17,25 +18,25 @@ pub(super) const OLDER_DISK_IN_USE: Explanation = Explanation {
 };
 
 pub(super) const TWIN_REFUSED: Explanation = Explanation {
-    meaning: "Two processes run with the same data directory: one has a copy. This node keeps the one that \
-              answers at the node's address, or else the first. Or a node was moved with `margay node move`, and \
-              its old directory was started again.",
-    danger: "A node that restarts while the original is away takes the copy for it. Two copies that no node \
-             sees together can split a group.",
-    done: "Refused the other process.",
-    remedy: "Find the copy and stop it; its log names this refusal, too. Delete its directory once the node \
-             itself is well. If the node's own directory is lost, `margay node move` makes the copy the node.",
+    meaning: "Two processes run with the same data directory: one has a copy. This node accepts the process that \
+              answers at the node's address, or else the first. Or a node was moved with `margay node move`, and its \
+              old directory was started again.",
+    danger: "A node that restarts while the original is away mistakes the copy for the original. Two copies that no \
+             node sees together can split a group.",
+    done: "The node refused the other process.",
+    remedy: "Find the copy and stop it; its log names this refusal, too. Delete its directory once the node itself is \
+             healthy. If the node's own directory is lost, `margay node move` makes the copy the node.",
     avoid: "Do not rehearse with copies of data directories on a network that reaches the cluster. Restore a \
             backup into a new cluster instead.",
     concerns: &["margay node move", "margay restore", "M415"],
 };
 
 pub(super) const NODE_IS_TWIN: Explanation = Explanation {
-    meaning: "Another process is this node. Either it answers at the address that the cluster has for the node, \
-              and this directory is a copy. Or `margay node move` has put a copy of this directory in its \
-              place.",
+    meaning: "Another process runs with the identity of this node. Either it answers at the address that the cluster \
+              has for the node, and this directory is a copy. Or `margay node move` has put a copy of this directory \
+              in its place.",
     danger: "None for the cluster, which goes on with the other process.",
-    done: "Ended this process, and changed none of its data.",
+    done: "This process stopped, and changed none of its data.",
     remedy: "Take this process out of the service manager. To move a node, stop it, copy its directory, start \
              the copy, and run `margay node move`. If the directory that was moved is lost, use `margay node \
              replace` with a blank one.",

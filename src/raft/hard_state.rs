@@ -36,8 +36,8 @@ impl Replica {
         effects.push(Effect::SaveHardState { write, hard_state });
     }
 
-    /// Sets [`HardState::copied_to`] and emits a write that saves it. No message waits for this write, because the term
-    /// and the vote do not change.
+    /// Sets [`HardState::copied_to`], a value that Raft only stores for its caller, and emits a write that saves it. No
+    /// message waits for this write, because the term and the vote do not change.
     pub fn save_copied_to(&mut self, copied_to: Option<ReplicaNumber>, effects: &mut Vec<Effect>) {
         (self.hard_state.copied_to, self.saved.copied_to) = (copied_to, copied_to);
         let standing = self.memory.stored_standing.unwrap_or(self.saved.standing);

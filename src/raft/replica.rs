@@ -114,6 +114,7 @@ impl core::error::Error for ProposeError {}
 #[repr(C)]
 pub struct Replica {
     pub(crate) number: ReplicaNumber,
+    /// Whether the local state machine is still applying entries.
     pub(crate) applies: ApplyStatus,
     /// Whether the caller wants a checkpoint (a snapshot) in order to free log space. Each heartbeat response reports
     /// this to the leader.
@@ -133,33 +134,40 @@ pub struct Replica {
     /// The length of the *silent start*, the period after startup in which this replica does not vote. It starts out as
     /// the minimum election timeout, which outlasts any lease that relied on this replica before the restart.
     pub(crate) silent_start_ticks: u32,
-    /// Ticks since this replica last heard from a leader, or since it started. It refuses votes until this reaches the
-    /// minimum election timeout.
+    /// Ticks since this replica last heard from a leader, or since it started. Until this reaches the minimum election
+    /// timeout, the replica refuses votes, except in a leadership transfer.
     pub(crate) since_leader_ticks: u32,
     /// Ticks since the election timer was last reset.
     pub(crate) election_ticks: u32,
+    /// The value of `election_ticks` at which the election timer expires.
     pub(crate) election_timeout_ticks: u32,
     pub(crate) hard_state: HardState,
-    /// The hard state that was last emitted for writing. `saved_by` is the id of that write.
+    /// The hard state that was last emitted for writing.
     pub(crate) saved: HardState,
+    /// The id of the write that makes the term and the vote in `saved` durable.
     pub(crate) saved_by: WriteId,
     /// The id of the write that saves the latest [`HardState::copied_to`].
     pub(crate) copied_to_saved_by: WriteId,
     pub(crate) commit_index: Index,
+    /// The index up to which the log is on the disks of all members, except for non-voters that the group never waits
+    /// for.
     pub(crate) stable_index: Index,
     /// The role, term and leader that were last reported to the caller.
     reported: (Role, Term, Option<ReplicaNumber>),
     pub(crate) options: Arc<Options>,
     pub(crate) role: RoleState,
     pub(crate) durability: Durability,
+    /// The outgoing messages that wait for a write.
     pub(crate) held: HeldMessages,
     pub(crate) log: Log,
+    /// The state with which disk rollbacks are detected, such as the record of the other members' acknowledgements.
     pub(crate) memory: MemoryState,
     /// The latest committed configuration, followed by the uncommitted ones, each with its log index.
     pub(crate) configurations: Vec<(Index, Configuration)>,
     pub(crate) random: Random,
     /// The replica that should become the group's first leader.
     pub(crate) preferred: Option<ReplicaNumber>,
+    /// The number of the last read request that this replica forwarded to a leader.
     pub(crate) last_read_request: u64,
 }
 
@@ -296,6 +304,9 @@ impl Replica {
     ///
     /// # Errors
     /// Fails if this replica is not the leader, or is transferring leadership.
+    ///
+    /// # Panics
+    /// Panics if `kind` is a no-op or a configuration, which only Raft itself appends.
     #[inline(always)]
     pub fn propose(
         &mut self,

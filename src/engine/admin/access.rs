@@ -13,11 +13,13 @@ use serde::{Deserialize, Serialize};
 /// The granted roles, keyed by the principal and by the keyspaces that the grant covers.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Grants {
+    /// The index and the time of the entry that last changed the grants.
     revision: AccessRevision,
     roles: shared::Map<(String, String), Role>,
 }
 
 impl Grants {
+    /// Grants, changes or revokes a role. Returns the previous role, and the revision that the grants have afterwards.
     fn change(&mut self, change: AccessChange, revision: AccessRevision) -> AccessChanged {
         if !change.is_valid() {
             return Err(AccessRefusal::BadName);

@@ -16,15 +16,16 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The first version of the machine that drops the records of the principal that has the most.
+/// The first version of the machine in which a full log drops records of the principal with the most records.
 const SHARED_SINCE: u32 = 11;
 
 /// The audit log. Its records are numbered in the order in which they were stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Audit {
     records: shared::Map<u64, AuditRecord>,
-    /// The sequence number of the newest record from each server process, by boot id. It serves to ignore records that
-    /// are sent twice. An entry is removed when its record is dropped.
+    /// For each server process, the sequence number that the process gave to its newest stored record. A record with a
+    /// number up to this one is a duplicate, and is ignored. A process is removed from the map when its newest record
+    /// is dropped.
     stored: shared::Map<ProcessLife, u64>,
 }
 
@@ -80,6 +81,7 @@ impl Audit {
         }
     }
 
+    /// Returns one page of records, newest first. If `below` is given, only records with lower numbers are included.
     fn page(&self, below: Option<u64>) -> AuditPage {
         let records = self
             .records

@@ -2,10 +2,10 @@
 //!
 //! A cluster keeps running an older version of the machine until its upgrade is finalized, so this file reads and
 //! writes the format of every version. From version 4 on, each format embeds the previous format in the field `first`,
-//! and appends its new fields.
+//! and appends its new fields. Most of these fields are copies of the fields of `System` with the same names.
 //!
-//! The nodes with which the cluster was formed are not saved separately. They come from the genesis (the cluster's
-//! initial configuration), which the machine receives as its options.
+//! The nodes with which the cluster was formed are not saved separately. The machine receives them in its options,
+//! `Founding`.
 
 use super::access::Grants;
 use super::audit::Audit;
@@ -56,6 +56,7 @@ struct FrozenSystem7 {
 #[derive(Clone, Serialize, Deserialize)]
 struct FrozenSystem6 {
     first: FrozenSystem4,
+    /// The cluster's table of nodes, if one has been stored.
     table: Option<Table>,
     placements: Placements,
 }
@@ -64,8 +65,10 @@ struct FrozenSystem6 {
 #[derive(Clone, Serialize, Deserialize)]
 struct FrozenSystem4 {
     first: FrozenSystem3,
+    /// For each keyspace, the hash that identifies the entry which created it.
     stamps: shared::Map<String, Stamp>,
     deletions: Deletions,
+    /// A copy of `System::replacements`.
     places: shared::Map<u16, Placed>,
 }
 
@@ -74,8 +77,10 @@ struct FrozenSystem4 {
 struct FrozenSystem3 {
     keyspaces: shared::Map<String, Keyspace>,
     groups: shared::Map<u32, Creation>,
+    /// The options and settings with which each keyspace was created.
     founded: shared::Map<String, CreationSettings>,
     machines: shared::Map<String, u32>,
+    /// For each keyspace that spreads its keys over several groups, which group stores which keys.
     slots: shared::Map<String, Slots>,
 }
 

@@ -21,8 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const VERSION: u32 = 4;
 
 /// The maximum number of keyspace deletions that group 0 remembers. Beyond it, the oldest deletion is forgotten. A node
-/// that has been down since a forgotten deletion does not delete the affected replicas, but sets them aside: they stay
-/// on disk, unused.
+/// that was down during a forgotten deletion does not delete the affected replicas. They stay on its disk, unused.
 /// Test: `the_oldest_deletions_are_forgotten`.
 pub(super) const DELETIONS_MAX: usize = 8_192;
 
@@ -73,6 +72,7 @@ impl System {
         }
     }
 
+    /// Returns the census record of a keyspace: its range of group ids, its creation index and its stamp.
     fn origin_of(&self, keyspace: &Keyspace) -> Option<Origin> {
         let stamp = self.stamps.get(&keyspace.name);
         Some(Origin {

@@ -3,8 +3,10 @@
 //!
 //! If a keyspace is deleted and created again under the same name, its serial numbers must not start over: a client
 //! with an old fencing token would outrank the new holder of the lock. Group 0 (the metadata group) therefore remembers
-//! which eras deleted keyspaces may have used, and starts a new keyspace of the same name in a later era. From there,
-//! each group advances its era by itself with every forced recovery.
+//! which eras deleted keyspaces may have used, and starts a new keyspace of the same name in a later era.
+//!
+//! In a *forced recovery*, an operator lets a group continue without its quorum, so the group may lose entries. Each
+//! forced recovery advances the group's era.
 
 use margay_machine::{Settings, shared};
 use serde::{Deserialize, Serialize};
@@ -13,8 +15,8 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The first version of group 0's machine that tracks eras.
 pub(super) const VERSION: u32 = 7;
 
-/// The distance from the last era that a keyspace is known to have reached to the first era of its successor. It leaves
-/// one era unused, in case a group had a forced recovery that it had not reported yet.
+/// The gap between the last known era of a deleted keyspace and the first era of a new keyspace with the same name. It
+/// leaves one era unused, in case a group had a forced recovery that it had not reported yet.
 const ERAS_BETWEEN: u32 = 2;
 
 /// The number of eras that are skipped after a forced recovery of group 0. Keyspaces that group 0 forgot in the

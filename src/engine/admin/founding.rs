@@ -18,7 +18,7 @@ impl Founding {
         self.0.iter().flat_map(MapNode::all_of).collect()
     }
 
-    /// Returns the rules (the cluster version) with which the cluster was formed.
+    /// Returns the cluster version with which the cluster was formed.
     pub(super) fn rules(&self) -> Rules {
         self.0.as_ref().map_or(Rules::FIRST, Genesis::rules)
     }

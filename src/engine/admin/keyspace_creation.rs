@@ -5,11 +5,12 @@
 //! There are several commands, because those of older versions must still be applied:
 //!
 //! * `KeyspaceCreate` carries only the user's request.
-//! * `KeyspaceFound` adds the settings with which the groups start.
+//! * `KeyspaceFound` ("to found", not "to find") adds the settings with which the groups start.
 //! * `KeyspacePlace` (since version 6 of the machine) also adds the first members of each group, which the leader has
 //!   chosen. For the other two commands, the machine chooses the members itself.
 //!
-//! The variants that end in `Spread` distribute the keys over all groups, instead of storing them in the first group.
+//! These three commands store all keys in the keyspace's first group. `KeyspaceFoundSpread` and `KeyspacePlaceSpread`
+//! distribute the keys over all its groups.
 
 use super::policies;
 use super::system::{NAMES_BYTES_MAX, SETTINGS_BYTES_MAX, System};
@@ -36,8 +37,8 @@ type ChosenMembers<'a> = Option<&'a [Vec<NodeId>]>;
 /// The options and settings with which a keyspace was created.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct CreationSettings {
-    /// The options as the user gave them, without defaults. They identify a repeated request even if a later version of
-    /// the keyspace's machine has other defaults.
+    /// The options as the user gave them, without defaults. A repeated request is recognised by them, even if the
+    /// defaults have changed in between.
     asked: Vec<u8>,
     /// The encoded `Settings` with which the groups of the keyspace started.
     pub(super) settings: Vec<u8>,
@@ -240,9 +241,10 @@ impl System {
         created
     }
 
-    /// Creates a keyspace whose groups have the members that the leader chose, and records their placement. If the
-    /// request names no number of replicas and `version` has placement policies, the groups may later grow to the
-    /// default number.
+    /// Creates a keyspace whose groups have the members that the leader chose, and records these members.
+    ///
+    /// If the request names no number of replicas, the groups may later grow to the default number. That applies from
+    /// `policies::VERSION` of the machine on.
     pub(super) fn create_with_members(
         &mut self,
         index: Index,

@@ -67,8 +67,8 @@ impl Replica {
         evidence.filter(|_| self.standing() != Standing::Intact)
     }
 
-    /// Marks this replica as split. The caller has found that the committed entries belong to two diverged histories of
-    /// the group. Does nothing before `enable_healing`.
+    /// Marks this replica as split. The caller has found that the committed entries come from two logs that diverged.
+    /// Does nothing before `enable_healing`.
     pub fn on_mixed_histories(&mut self, effects: &mut Vec<Effect>) {
         if self.memory.detects_rollbacks && self.standing() != Standing::Split {
             self.memory.evidence = None;
@@ -80,8 +80,9 @@ impl Replica {
     /// Fences this replica because its disk was rolled back. Another replica on the same disk has forgotten promises,
     /// so this replica may have forgotten some too.
     ///
-    /// Returns `false` if the replica stays intact. That happens before `enable_healing`, and if the other voters are
-    /// not a quorum, because they could never readmit the replica.
+    /// Returns `false` if the replica stays intact, which happens in two cases:
+    /// * `enable_healing` has not been called.
+    /// * The other voters do not form a quorum, so they could never readmit this replica.
     pub fn on_disk_rollback(&mut self, effects: &mut Vec<Effect>) -> bool {
         let is_other = |number: ReplicaNumber| u64::from(number != self.number);
         let can_return =
@@ -95,7 +96,8 @@ impl Replica {
     }
 
     /// Returns whether this replica is fenced because a member proved that it has lost a term, a vote or an
-    /// acknowledged entry. Returns `false` for a replica that is fenced only because it was removed from its group.
+    /// acknowledged entry. Returns `false` if it is fenced for another reason, such as its removal from the group, or
+    /// if it has received no proof since it started.
     pub fn has_lost_promises(&self) -> bool {
         let evidence = self
             .evidence()
@@ -103,9 +105,8 @@ impl Replica {
         evidence.is_some_and(|it| it.promises.answered > Term::ZERO)
     }
 
-    /// Returns whether this replica must ignore appends because it is split. Until lineages (the terms of two logs) are
-    /// compared, a split replica still processes appends, because only the leader's entries can show it the
-    /// contradiction.
+    /// Returns whether this replica must ignore appends because it is split. This applies only once the checks in
+    /// `lineage` are enabled. Without them, a replica can detect a contradiction only from the leader's appends.
     pub(crate) fn ignores_appends(&self) -> bool {
         self.hard_state.standing == Standing::Split && self.compares_lineages()
     }

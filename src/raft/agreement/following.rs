@@ -39,8 +39,9 @@ use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Ticks};
 
-/// The round in a response to a request from an earlier term. The request's round is not echoed, because its sender may
-/// also lead the current term, and would take the response as confirmation of a round of the current term.
+/// The round that a follower reports when it responds to a request from an earlier term. Echoing the request's round
+/// would be unsafe: the sender may have been elected again since, and would mistake the echo for a round of its new
+/// term.
 const NO_ROUND: Round = Round(0);
 
 /// How the entries of an append relate to the local log.
@@ -144,9 +145,11 @@ impl Replica {
         }
     }
 
-    /// Does the follower's periodic work: requests the leader's lineage (the terms of its log) if needed, and saves
-    /// what this replica remembers of the other members. Called for each heartbeat, and for each append that starts a
-    /// new round, because appends replace most heartbeats under load.
+    /// Does the follower's periodic work. If needed, it asks the leader for the terms of its log (see `lineage`), and
+    /// saves its record of the other members' acknowledgements (see `recollection`).
+    ///
+    /// Called for each heartbeat of the current leader. Appends replace most heartbeats under load, so it is also
+    /// called for each append that starts a new round.
     #[inline(never)]
     fn on_round(&mut self, leader: ReplicaNumber, round: Round, effects: &mut Vec<Effect>) {
         if let RoleState::Follower(follower) = &mut self.role {
@@ -399,8 +402,8 @@ impl Replica {
         }
     }
 
-    /// Adopts the leader's stable index (up to which all members but the passive ones have the log on disk), capped at
-    /// the local commit index.
+    /// Adopts the leader's stable index, capped at the local commit index. Up to the stable index, the log is on the
+    /// disks of all members, except for non-voters that the group never waits for.
     fn advance_stable_index(&mut self, stable_index: Index) {
         self.stable_index = self.stable_index.max(stable_index.min(self.commit_index));
     }
@@ -457,8 +460,8 @@ impl Replica {
         }
     }
 
-    /// Returns for how long the leader may rely on this replica not to vote for another candidate after hearing from
-    /// the leader (leader stickiness).
+    /// Returns the stickiness period that this follower reports. For this long after hearing from the leader, it does
+    /// not vote for another candidate.
     fn sticky_ticks(&self) -> Ticks {
         let options = &self.options;
         options.election_ticks_min.min(options.sticky_ticks_max)

@@ -1,26 +1,26 @@
 //! Detects that a replica's log has diverged from the leader's, in cases that Raft's consistency check cannot see.
 //!
-//! Suppose that a member loses acknowledged entries in a disk rollback. Together with a member that was offline, it can
-//! elect a leader while the only replica that has a committed entry is down. When that replica returns, it must not let
-//! the new leader overwrite the entry.
+//! Suppose that voters A and B commit an entry while C is offline. B then loses the entry in a disk rollback, and A
+//! goes down. Now B and C can elect a leader that lacks the entry. When A returns, it must not let that leader
+//! overwrite the entry.
 //!
 //! To detect this, replicas compare *lineages*. A lineage lists the terms of a log with their index ranges, including
-//! entries that were compacted away. It also has each term's *mark*, a random number that the term's leader chose.
-//! There are three cases:
+//! entries that were compacted away. It also has each term's *mark*, a random number that the term's leader chose. A
+//! can be in one of three situations:
 //!
 //! * The leader has compacted its log at the entry's index. Its lineage shows a different term at that index.
 //! * The leader was elected in a term that already had a leader, so different entries have the same index and term. Its
 //!   lineage shows a different mark for that term.
-//! * The leader wants to delete entries that may be committed, although this replica never learned of the commit or had
-//!   not saved it. The warning sign is a member that restarted with fewer entries than it had acknowledged to this
-//!   replica, and took part in an election before this replica could point out the loss.
+//! * A does not know that the entry was committed, because it never learned of the commit or had not saved it. The
+//!   warning sign comes from B, which reports that it restarted with fewer entries than it had acknowledged to A, and
+//!   has entered a later term since.
 //!
-//! In the first two cases, this replica becomes *split*, and so does the leader if this replica is a voter. A split
-//! replica stops taking part until an operator decides (see `fence`).
+//! In the first two cases, A becomes *split*, and so does the leader if A is a voter. A split replica stops taking part
+//! until an operator decides (see `fence`).
 //!
-//! In the third case it is unknown whether the entries were committed, so only this replica becomes split. The member's
-//! report may arrive late, so a replica that has just started waits briefly for all voters before it deletes entries.
-//! If the report arrives after the deletion, the replica records a *possible loss* for the operator.
+//! In the third case it is unknown whether the entry was committed, so only A becomes split. B's report may arrive
+//! late, so a replica that has just started waits briefly for all voters before it deletes entries. If the report
+//! arrives after the deletion, the replica records a *possible loss* for the operator.
 //!
 //! A leader sends its [`Lineage`] before its first entries, on a new connection, and on request. A follower installs no
 //! snapshot from a leader until it has compared that leader's lineage.
@@ -44,8 +44,8 @@ use margay_types::{Index, ReplicaNumber, Term};
 const VOTERS_WAIT_ELECTIONS: u32 = 2;
 
 impl Replica {
-    /// Enables the comparison of lineages, and also calls `enable_healing`. Call this once all members understand
-    /// lineage messages. Further calls have no effect.
+    /// Enables the comparison of lineages, and also the detection of disk rollbacks (`enable_healing`). Call this once
+    /// all members understand lineage messages. Further calls have no effect.
     pub fn enable_lineages(&mut self, effects: &mut Vec<Effect>) {
         self.enable_healing(effects);
         if self.memory.lineage_state.is_none() {
@@ -91,8 +91,8 @@ impl Replica {
         self.update_losses(effects, |losses| losses.state_replaced = Some(index));
     }
 
-    /// Records a possible loss: the disk was rolled back, but this replica could not be fenced and still counts towards
-    /// quorums. Clients may have received responses for entries after the current end of its log.
+    /// Records a possible loss: the disk was rolled back, but this replica could not be excluded from quorums. Clients
+    /// may have received responses for entries after the current end of its log.
     pub fn note_tail_lost(&mut self, effects: &mut Vec<Effect>) {
         let from = self.log.last_index().next();
         self.update_losses(effects, |losses| losses.tail_deleted = Some(from));
@@ -185,8 +185,9 @@ impl Replica {
 
     /// Sends the term and the last index that this replica had at startup to the member `to`.
     ///
-    /// This is needed if the replica has entered a later term before `to` reported what it remembers. The replica may
-    /// then have voted despite lost entries, and the message lets `to` detect that.
+    /// After startup, a replica asks each member whether it has lost entries (see `recollection`). If it enters a later
+    /// term before `to` has answered, it may have voted with an incomplete log. Only then is this message sent, so that
+    /// `to` can check.
     pub(crate) fn send_start_position(&self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
         let Some(recall) = self.memory.recall.as_ref().filter(|it| it.is_startup_check) else {
             return;

@@ -45,7 +45,8 @@ pub struct TargetMembers {
     /// The purpose of each learner that has an explicit one, such as becoming a voter, or staying passive (a non-voter
     /// that the group never waits for).
     pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
-    /// The revision of the desired membership that this change carries out. It is stored in the new configuration.
+    /// Identifies the decision that this change carries out. The cluster's metadata group decides which members a group
+    /// should have, and each decision has a revision. It is stored in the new configuration.
     pub wanted_at: Revision,
 }
 
@@ -200,8 +201,8 @@ impl Replica {
         Ok(proposed)
     }
 
-    /// Probes the learners that have never responded to this leader again, without waiting for the usual retry
-    /// interval. Their nodes are still creating these replicas, so earlier probes may have found no receiver.
+    /// Sends a new probe (a trial append) to each learner that has never responded to this leader, without waiting for
+    /// the retry interval. Earlier probes may have arrived before the learner's node had created the replica.
     pub fn probe_new_learners(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -360,9 +361,11 @@ impl Replica {
         }
     }
 
-    /// Returns the values of `(alone, all_vote)`. `alone` means that this replica is the only voter. `all_vote` means
-    /// that the configuration is not joint, has no learners, and has this replica as a voter. Both are false while an
-    /// uncommitted configuration could still be rolled back.
+    /// Computes the flags `(alone, all_vote)`:
+    /// * `alone`: this replica is the only voter.
+    /// * `all_vote`: this replica is a voter, there are no learners, and the configuration is not joint.
+    ///
+    /// Both flags are false while the configuration in force is uncommitted.
     pub(crate) fn voter_flags(&self) -> (bool, bool) {
         let is_only = self.configurations.len() == 1;
         let (own, configuration) = (self.number, self.configuration());

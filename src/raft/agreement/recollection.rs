@@ -46,9 +46,9 @@ use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
-    /// Records that this process created the replica, so that the replica acknowledges entries without first asking the
-    /// other members what they remember about it. They can know its replica number already only if an older copy of the
-    /// disk was restored.
+    /// Records that this process created the replica. The replica then acknowledges entries without waiting for the
+    /// responses to its recall. The other members normally have nothing to remember about a new replica, unless an
+    /// older copy of the disk was restored.
     pub fn note_created(&mut self) {
         self.memory.is_newly_created = true;
     }
@@ -84,8 +84,8 @@ impl Replica {
     /// Extends the silent start (the period after startup in which this replica does not vote) to at least one minimum
     /// election timeout from now. Does nothing if the period is over.
     ///
-    /// Call this while other replicas on the same disk have yet to contact their groups, because they may discover that
-    /// the disk was rolled back.
+    /// Call this as long as other replicas on the same disk have not contacted their groups. One of them may still
+    /// discover that the disk was rolled back.
     pub fn extend_silent_start(&mut self) {
         if self.is_in_silent_start() {
             let until_ticks = self.age_ticks + self.options.election_ticks_min.number();
@@ -257,9 +257,10 @@ impl Replica {
             true => self.matches_released_entry(it),
             false => it.index <= last && self.log.term_at(it.index) == Some(it.term),
         };
-        // The member remembers a commit from the term that this process led, beyond the local commit index. Only this
-        // process can have reported that commit, so it was rolled back. Checking the log is not enough, because the
-        // process may since have appended another entry with the same index and term.
+        // Special case: this process was the leader of a term, and the member remembers a commit of that term beyond
+        // the local commit index. Only this process can have reported that commit, so the process was rolled back.
+        // Checking the log would not be enough, because the process may since have appended another entry with the same
+        // index and term.
         let has_lost_commit = self.memory.own_term_start.is_some_and(|it| {
             [answered, committed.term] == [it.term; 2] && committed.index > self.commit_index
         });
@@ -306,8 +307,8 @@ impl Replica {
     }
 
     /// Returns what `member` has promised to this leader in the current term. Returns `None` if this replica is not the
-    /// leader, if the member has confirmed nothing, or if the member is passive, because no quorum depends on a passive
-    /// member.
+    /// leader, or if the member has confirmed nothing. Also returns `None` for a passive member, because no quorum
+    /// depends on it.
     fn promises_in_term(&self, member: ReplicaNumber) -> Option<MemberPromises> {
         let RoleState::Leader(leader) = &self.role else {
             return None;

@@ -37,11 +37,11 @@ pub enum RefillMode {
 }
 
 impl Replica {
-    /// Declares that the group's log begins after an initial snapshot, such as a restored backup, which counts as
-    /// committed.
+    /// Declares that the group's log begins after an initial snapshot, such as a restored backup. That snapshot counts
+    /// as committed.
     ///
-    /// Until this replica has a snapshot, it votes but does not campaign, because as leader it would start a different
-    /// log.
+    /// Until this replica has a snapshot, it does not campaign, because as leader it would start a different log. It
+    /// may still vote.
     pub fn begin_with_state(&mut self) {
         self.begins_with_state = true;
     }
@@ -83,10 +83,11 @@ impl Replica {
 
     /// Handles the leader's offer of a snapshot at position `at`.
     ///
-    /// If this follower has that entry or has compacted beyond it, its log matches the leader's up to `at`, and its
-    /// heartbeat responses report that from now on. Without this report, a leader that missed an acknowledgement would
-    /// offer the snapshot forever. A split replica (one whose log has diverged from another member's) ignores the
-    /// offer.
+    /// The follower may already have the entry at `at`, or have compacted beyond it. Its log then matches the leader's
+    /// up to `at`, which its heartbeat responses report from now on. Without this report, a leader that missed an
+    /// acknowledgement would offer the snapshot forever.
+    ///
+    /// A split replica (one whose log has diverged from another member's) ignores the offer.
     pub fn on_state_offered(&mut self, at: Position) {
         let is_held =
             at.index < self.log.floor().index || self.log.term_at(at.index) == Some(at.term);

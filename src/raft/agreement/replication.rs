@@ -46,8 +46,8 @@ use margay_types::{Index, ReplicaNumber, Term};
 /// The size of the header that precedes the payload of a log record, both on the wire and on disk.
 const RECORD_HEADER_BYTES: u32 = 32;
 
-/// How long a member may answer heartbeats but not an append before the append is considered lost, in multiples of
-/// `Options::round_trip_ticks`.
+/// The timeout after which an unanswered append is considered lost, in multiples of `Options::round_trip_ticks`. It is
+/// checked when the member answers a heartbeat.
 const LOSS_ROUND_TRIPS: u32 = 2;
 
 impl Replica {
@@ -68,10 +68,12 @@ impl Replica {
 
     /// Returns whether the caller may postpone `flush` in order to send a larger batch later.
     ///
-    /// That is allowed if no read is waiting for heartbeats to be sent, and each member either cannot be sent more now,
-    /// or has an unanswered append whose entries are not yet durable on the leader either. The response or the
-    /// completed local write ends the wait. So no timer is needed, and neither a slow disk nor a slow member alone can
-    /// make the wait long.
+    /// That is allowed if no read is waiting for heartbeats to be sent, and one of these holds for each member:
+    /// * Nothing more may be sent to the member now, for example because its window is full.
+    /// * The member has an unanswered append, and the leader is still writing the same entries to its own disk.
+    ///
+    /// The member's response or the leader's completed write ends the wait, so no timer is needed. In the second case,
+    /// the faster of the two ends it.
     #[must_use]
     pub fn may_defer_flush(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else {
@@ -340,8 +342,10 @@ impl Replica {
 
 /// The range of entries in one append request.
 struct EntryRange {
+    /// The entry just before the first entry of the request.
     previous: Position,
     last: Index,
+    /// Whether the caller may send fewer entries than `last` says.
     may_shorten: bool,
 }
 

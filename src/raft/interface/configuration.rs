@@ -40,6 +40,7 @@ const PLAIN_MEMBERS_MAX: usize = 16;
 const VERSION_FIRST: u8 = 1;
 const VERSION: u8 = 2;
 const HEADER_BYTES: usize = 4;
+/// The encoded size of one member.
 const MEMBER_BYTES: usize = 4;
 
 const _: () = assert!(
@@ -208,8 +209,8 @@ impl Configuration {
         intent.is_some_and(|intent| intent != LearnerIntent::Vote) && !self.is_voter(number)
     }
 
-    /// Returns whether version 1 of the encoding can represent this configuration. Releases older than cluster version
-    /// 6 (`Rules::MEMBERS`) can read only version 1.
+    /// Returns whether version 1 of the encoding can represent this configuration. Older releases of Margay, from
+    /// before `Rules::MEMBERS`, can read only that encoding.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.history.is_first()

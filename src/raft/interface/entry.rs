@@ -27,8 +27,8 @@ pub enum EntryKind {
     Refresh = 8,
     /// Advances the group's replicated clock, so that timers fire even without other traffic.
     Tick = 9,
-    /// Skips an earlier entry that the state machine cannot apply, or only the one call into the machine that failed
-    /// there.
+    /// Skips an earlier entry that the state machine cannot apply. It may instead skip just the call into the machine
+    /// that failed while that entry was applied.
     Skip = 10,
     /// Makes the replicas save their state at this index as a checkpoint (a snapshot).
     Checkpoint = 11,
@@ -113,11 +113,12 @@ pub enum Standing {
     /// The replica counts towards quorums as usual.
     #[default]
     Intact = 0,
-    /// The replica may have forgotten votes or acknowledged entries. It still stores entries, but counts towards no
-    /// quorum until a leader readmits it.
+    /// The replica may have forgotten votes or acknowledged entries, or it was removed from its group without noticing.
+    /// It still stores entries, but counts towards no quorum until a leader readmits it.
     Fenced = 1,
     /// The replica's log has diverged from another member's, for example because a leader has a different entry at a
-    /// committed index. The replica counts towards no quorum, and an operator must decide which log to keep.
+    /// committed index. The replica counts towards no quorum, and an operator must decide which log to keep. A replica
+    /// also becomes split when an operator lets the group continue with another replica's log.
     Split = 2,
 }
 
@@ -165,8 +166,8 @@ pub struct HardState {
     pub voted_for: Option<ReplicaNumber>,
     /// Whether this replica counts towards quorums.
     pub standing: Standing,
-    /// The member to which this replica sent a snapshot of its state machine before a majority of the voters had
-    /// confirmed that state. The Raft core only stores this value for its caller.
+    /// The member that received an unconfirmed snapshot from this replica. Unconfirmed means that a majority of the
+    /// voters had not yet confirmed the snapshot's state. The Raft core only stores this value for its caller.
     pub copied_to: Option<ReplicaNumber>,
 }
 

@@ -155,9 +155,9 @@ impl Lineage {
 
     /// Shortens the lineage to at most [`TERMS_MAX`] terms.
     ///
-    /// An absent member already has the entries up to `stable`, so its log can diverge only after that index. The terms
-    /// that end before `stable` are therefore dropped first. If that is not enough, terms are dropped from the middle,
-    /// which keeps the terms just after `stable` and the newest terms.
+    /// `stable` is the index up to which the members are known to have the log on disk, so their logs can diverge only
+    /// after it. The terms that end before `stable` are therefore dropped first. If that is not enough, terms are
+    /// dropped from the middle, which keeps the terms just after `stable` and the newest terms.
     pub(crate) fn shortened(mut self, stable: Index) -> Self {
         let newest = self.last().term;
         self.records
@@ -251,8 +251,9 @@ pub enum LineageBody {
     Committed(Lineage),
     /// The term and the last index that the sender found on its disk at startup.
     ///
-    /// The sender has entered a later term since then, but has not followed the receiver or reported its log to it. The
-    /// receiver can use the position to detect that the sender may have voted after losing acknowledged entries.
+    /// It is sent if the sender has entered a later term since startup, without following the receiver or reporting its
+    /// log to it. The sender may have voted in that term. The receiver checks whether the sender had lost acknowledged
+    /// entries.
     Started(Position),
 }
 

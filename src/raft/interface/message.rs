@@ -1,14 +1,11 @@
 //! Defines the messages between the replicas of a group. Standard Raft messages are named as in Ongaro's thesis.
 //!
 //! The messages do not name the group, the sender or the receiver, because the caller wraps them in an envelope that
-//! does. Each message belongs to the connection on which it arrived, so a message from before a restart of the sender
-//! cannot be mistaken for a new one.
+//! does. The caller must also drop messages from before a restart of the sender.
 //!
 //! Five messages, from `Recall` to `Contradiction`, are not part of standard Raft. They handle replicas that have
 //! forgotten *promises* (their term, their vote, or entries that they acknowledged), for example in a disk rollback.
 //! Such a replica is *fenced*: it counts towards no quorum until a leader readmits it.
-//!
-//! A *passive* member is a non-voter that the group never waits for.
 
 use crate::interface::entry::Position;
 use crate::interface::recollection::MemberPromises;
@@ -45,7 +42,7 @@ pub enum Message {
     ReadIndex(ReadIndex),
     /// The response to a [`ReadIndex`].
     ReadIndexResponse(ReadIndexResponse),
-    /// Asks which terms and entries the receiver remembers the sender to have acknowledged.
+    /// Asks what the receiver remembers of the sender's promises.
     Recall(Recall),
     /// The response to a [`Recall`]. It is also sent unrequested on a new connection.
     Recollection(Recollection),
@@ -174,7 +171,7 @@ pub struct AppendEntries {
     pub may_shorten: bool,
     /// The leader's commit index.
     pub commit_index: Index,
-    /// The index up to which the log is durable on all members except the passive ones.
+    /// The index up to which the log is durable on all members, except for non-voters that the group never waits for.
     pub stable_index: Index,
     /// The leader's latest round.
     pub round: Round,
@@ -205,7 +202,7 @@ pub struct AppendResponse {
     pub term: Term,
     /// Whether the follower accepted the request.
     pub outcome: AppendOutcome,
-    /// The request's round.
+    /// The request's round, or 0 if the request was from an earlier term.
     pub round: Round,
     /// For how long after hearing from the leader the follower refuses to vote for other candidates (leader
     /// stickiness). The leader's lease relies on this.
@@ -246,7 +243,7 @@ pub struct Heartbeat {
     pub term: Term,
     /// The leader's commit index. The follower commits only as far as its log is proven to match the leader's.
     pub commit_index: Index,
-    /// The index up to which the log is durable on all members except the passive ones.
+    /// The index up to which the log is durable on all members, except for non-voters that the group never waits for.
     pub stable_index: Index,
     /// The leader's latest round.
     pub round: Round,
@@ -257,7 +254,7 @@ pub struct Heartbeat {
 pub struct HeartbeatResponse {
     /// The follower's term.
     pub term: Term,
-    /// The heartbeat's round.
+    /// The heartbeat's round, or 0 if the heartbeat was from an earlier term.
     pub round: Round,
     /// The last index at which the follower knows that its log matches the leader's, whether or not the entry is
     /// durable. The leader uses it to detect lost append requests, and to decide which entries to send again.

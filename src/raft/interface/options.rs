@@ -16,9 +16,10 @@ pub struct Window {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The minimum election timeout. For the same time after hearing from its leader, a follower refuses to vote for
-    /// other candidates (leader stickiness).
+    /// other candidates, except in a leadership transfer. This is called leader *stickiness*.
     pub election_ticks_min: Ticks,
-    /// The upper bound of the election timeout. Timeouts are drawn from `[election_ticks_min, election_ticks_max)`.
+    /// The upper bound of the election timeout. Timeouts are drawn from `[election_ticks_min, election_ticks_max)`. The
+    /// very first election uses other ranges if the group has a preferred leader.
     pub election_ticks_max: Ticks,
     /// The minimum difference between the election timeouts of two voters of a group, if the range of timeouts is wide
     /// enough. 0 allows equal timeouts. The default is two ticks, because two nodes tick at different moments, so
@@ -26,8 +27,8 @@ pub struct Options {
     pub election_slot_ticks: Ticks,
     /// The interval at which a leader sends heartbeats when it has no entries to send.
     pub heartbeat_ticks: Ticks,
-    /// The upper limit on the stickiness period that a follower reports to its leader, and on which the leader bases
-    /// its lease. The follower reports the smaller of this value and `election_ticks_min`.
+    /// The longest stickiness period that a follower reports to its leader. The follower reports the smaller of this
+    /// value and `election_ticks_min`, and the leader bases its lease on the report.
     ///
     /// While a leader may still rely on the reported period, the caller must not set `election_ticks_min` below it, not
     /// even after a restart.

@@ -34,13 +34,13 @@ impl LearnerIntent {
 /// The state of membership changes that is stored in a configuration, so that any new leader can continue a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The greatest replica number that the group has ever used. It may be 0 as long as the replica with that number
-    /// remains a member.
+    /// The greatest replica number that the group has ever used. To leave the plan empty where possible, this field is
+    /// 0 if a voter or learner still has that number. `Configuration::greatest_number` covers both cases.
     pub greatest_number: ReplicaNumber,
     /// The learners that have an intent, sorted by replica number.
     pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
-    /// The revision of the latest desired membership that the group has accepted. The cluster's metadata group decides
-    /// which members each group should have.
+    /// The cluster's metadata group decides which members each group should have. This is the revision of the latest
+    /// such decision that this group has accepted.
     pub wanted_at: Revision,
 }
 

@@ -33,13 +33,14 @@ const MEMBER_BYTES: usize = 32;
 /// behind the member's actual state, but is never ahead of what the member has reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemberPromises {
-    /// The last committed entry that the member acknowledged.
+    /// The last committed entry that the member acknowledged, or that it reported as being on its disk while it was the
+    /// leader.
     pub committed: Position,
     /// The last index that the member acknowledged, whether committed or not, and the term of the leader that received
     /// the acknowledgement. A later leader may have deleted the entry.
     pub matched: Position,
-    /// The greatest term that was recorded from the member's messages. A member sends these messages only after their
-    /// term is durable.
+    /// The greatest term that was recorded from the member's messages. The member's current term cannot be lower unless
+    /// its disk was rolled back.
     pub answered: Term,
 }
 
@@ -56,15 +57,15 @@ impl MemberPromises {
     }
 }
 
-/// Data that a replica has discarded or lost without an operator's decision, although it may have been the only copy of
-/// results that clients have seen.
+/// Data that a replica has discarded or lost without an operator's decision. The replica may have had the only copy,
+/// and clients may have seen results that depend on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PossibleLosses {
     /// The index at which the replica's state machine had stopped when its state was replaced by a snapshot from
     /// another member.
     pub state_replaced: Option<Index>,
-    /// The index from which on possibly committed entries are gone. Either the replica deleted them before it learned
-    /// that a member had lost acknowledged entries, or the replica's own disk was rolled back.
+    /// The first index of a range of lost entries that may have been committed. Either the replica's own disk was
+    /// rolled back, or the replica deleted the entries and only then learned that another member had lost its copy.
     pub tail_deleted: Option<Index>,
 }
 

@@ -320,9 +320,9 @@ impl Replica {
         let count = u32::try_from(voters.len()).expect("a configuration is small");
         let before = voters.iter().filter(|voter| voter.number < self.number);
         let before = u32::try_from(before.count()).expect("a configuration is small");
-        // Divide the range of timeouts into rounds, each with one slot per voter. The voter draws a round and uses its
-        // own slot in it. With fewer than two rounds the timeout would not be random, so the voter draws from the whole
-        // range instead.
+        // Divide the range of timeouts into cycles, each with one slot per voter. The voter picks a random cycle and
+        // uses its own slot in it. With fewer than two cycles the timeout would not be random, so the voter draws from
+        // the whole range instead.
         let slot_ticks = self.options.election_slot_ticks.number();
         let cycle_ticks = slot_ticks * count;
         let cycles = (max - min).checked_div(cycle_ticks).unwrap_or(0);
@@ -342,6 +342,9 @@ impl Replica {
 
     /// Sets the voter that should become the group's first leader. If each group prefers a different node, the leaders
     /// are spread over the nodes. This only decides which replica campaigns first in the group's very first election.
+    ///
+    /// # Panics
+    /// Panics if `preferred` is not a voter.
     pub fn set_preferred_leader(&mut self, preferred: ReplicaNumber) {
         let is_voter = self.configuration().is_voter(preferred);
         assert!(is_voter, "{preferred} cannot lead: it has no vote");
@@ -369,7 +372,8 @@ impl Replica {
     /// Returns the range from which the election timeout is drawn.
     ///
     /// Before the group's first term, the preferred leader uses short timeouts, so that it keeps retrying until the
-    /// other voters have finished their silent start. The other voters use long timeouts, to leave it time for that.
+    /// other voters have finished their silent start. The other voters use long timeouts, so that they do not campaign
+    /// in the meantime.
     fn election_timeout_range(&self) -> (u32, u32) {
         let min = self.options.election_ticks_min.number();
         let max = self.options.election_ticks_max.number();

@@ -78,9 +78,9 @@ impl Replica {
         self.memory.takeover_configuration.is_some() && self.alone
     }
 
-    /// Carries the plan (the state of membership changes) of the current configuration over to `new_configuration`.
-    /// Each new learner inherits the intent of the old learner on its node, such as staying a non-voter. The greatest
-    /// replica number is kept, so that no number is reused.
+    /// Copies the `Plan` of the current configuration into `new_configuration`. The plan records each learner's intent
+    /// (whether it is meant to become a voter), and the greatest replica number used so far. Each new learner inherits
+    /// the intent of the old learner on its node. The greatest number is kept so that no number is reused.
     fn with_plan_kept(&self, new_configuration: Configuration) -> Configuration {
         let before = self.configuration();
         if before.is_plain() && new_configuration.is_plain() {
@@ -113,8 +113,8 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Makes this replica stop taking part permanently, because an operator lets the group continue with the log of the
-    /// replica `kept`. The replica's standing becomes `Standing::Split`.
+    /// Excludes this replica from all quorums, because an operator lets the group continue with the log of the replica
+    /// `kept`. The replica's standing becomes `Standing::Split`, from which no leader readmits it.
     pub fn stand_aside(&mut self, kept: ReplicaNumber, effects: &mut Vec<Effect>) {
         self.split(kept, Position::ZERO, effects);
         self.finish_input(effects);

@@ -23,8 +23,8 @@ use alloc::vec::Vec;
 use margay_types::ReplicaNumber;
 
 /// The number of heartbeat intervals after which the leader sends real heartbeats, even if appends could replace them.
-/// Members that run older releases need real heartbeats: only then do they request a checkpoint (a snapshot), or save
-/// their record of the other members' acknowledgements.
+/// Members that run older releases do some periodic work only when a heartbeat arrives: they request a snapshot, and
+/// save their record of the other members' acknowledgements.
 const HEARTBEAT_INTERVALS_MAX: u32 = 5;
 
 impl Replica {

@@ -60,8 +60,9 @@ impl Replica {
         })
     }
 
-    /// Returns whether a leader's lease may currently rely on this replica not voting for another candidate. A forced
-    /// recovery, which bypasses this replica's vote, must wait until this returns `false`.
+    /// Returns whether a leader's lease may currently rely on this replica not voting for another candidate. An
+    /// operator can force a replica to take over without an election. Such a forced recovery must wait until this
+    /// returns `false`.
     #[must_use]
     pub fn may_back_lease(&self) -> bool {
         self.since_leader_ticks < self.options.election_ticks_min.number() && !self.is_alone()

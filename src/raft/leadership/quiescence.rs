@@ -1,15 +1,15 @@
 //! Decides when an idle group may become *quiescent*, which means that it stops sending heartbeats.
 //!
-//! Heartbeats for thousands of idle groups would waste CPU time and network capacity. A *shard* is the thread that runs
-//! the replicas of one core. Two shards on different nodes exchange a single *shard heartbeat* for all the quiescent
-//! groups that they share. The caller sends these messages, and this file supplies the conditions:
+//! Heartbeats for thousands of idle groups would waste CPU time and network capacity. Instead, a single *shard
+//! heartbeat* stands in for all the quiescent groups that two shards have in common. (A shard is the thread that runs
+//! the replicas of one core.) The caller sends these messages, and this file supplies the conditions:
 //!
 //! * The leader may become quiescent when all members have the whole log and have responded to its latest heartbeat or
 //!   append. It then notifies the followers.
-//! * A follower may become quiescent if the notification is from its current leader, and its own log is in the same
-//!   state.
-//! * Quiescence ends on any input, or if shard heartbeats stop arriving. The replica then continues as if the last
-//!   shard heartbeat had been a message from the other members.
+//! * A follower may become quiescent if the notification is from its current leader, and its own log ends at the same
+//!   entry and is fully committed.
+//! * The caller ends quiescence, for example when the group has work or shard heartbeats stop arriving. The replica
+//!   then continues as if the last shard heartbeat had been a message from the other members.
 //!
 //! A group does not wait for an unresponsive *passive* member, which is a learner that is meant to stay a non-voter.
 //!
@@ -82,8 +82,8 @@ impl Replica {
         ends == [last; 3] && !self.durability.is_waiting() && self.is_hard_state_durable()
     }
 
-    /// Counts ticks that passed while the group was quiescent (idle, without heartbeats). They count only towards the
-    /// age of the replica, which ends the period after startup in which it does not vote.
+    /// Counts ticks that passed while the group was quiescent (idle, without heartbeats). They advance no timeout, only
+    /// the replica's age. The age matters because a replica does not vote for a short time after startup.
     pub fn count_quiescent_ticks(&mut self, ticks: u32) {
         self.age_ticks = self.age_ticks.saturating_add(ticks);
     }

@@ -139,8 +139,8 @@ impl Replica {
 
     /// Reports that the disk, which this replica shares with other groups, has completed no write for `stalled` ticks.
     ///
-    /// If that is too long, a leader that is not the only voter gives up leadership. It does so even if this group has
-    /// no pending write, because the group's next command would otherwise have to wait for the disk.
+    /// After two maximum election timeouts, a leader gives up leadership unless it is the only voter. It does so even
+    /// if this group has no pending write, because the group's next command would have to wait for the disk.
     pub fn on_stalled_disk(&mut self, stalled: Ticks, effects: &mut Vec<Effect>) {
         if self.is_leader() && !self.is_alone() && stalled.number() >= self.stall_ticks() {
             self.hand_over(effects);

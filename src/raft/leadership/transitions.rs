@@ -148,15 +148,16 @@ impl Replica {
             "the term starts at {first}, not at {term_start}"
         );
         self.mark_term(effects);
-        // Complete a forced recovery by appending its configuration, but only if this replica is still the only voter.
-        // Otherwise another leader has changed the members first, so the group had a quorum after all.
+        // In a forced recovery, an operator has made this replica the only voter (see `forced_recovery`). Append the
+        // new configuration now. If the replica is no longer the only voter, another leader has changed the members
+        // first, so the group had a quorum after all.
         let taken_over = self.memory.takeover_configuration.take();
         if let Some(members) = taken_over.filter(|_| self.alone) {
             self.append_configuration(*members, effects);
         }
         if self.memory.stored_standing.take().is_some() {
-            // During the forced recovery, the disk kept the replica's previous standing (its exclusion from quorums).
-            // Save the current one. No message waits for this write, because the term and the vote do not change.
+            // The replica was excluded from quorums before the forced recovery, and its disk still says so. Save that
+            // it counts again. No message waits for this write, because the term and the vote do not change.
             let (write, hard_state) = (self.durability.issue(), self.hard_state);
             effects.push(Effect::SaveHardState { write, hard_state });
         }
@@ -173,8 +174,8 @@ impl Replica {
         self.hard_state.term = term;
         self.hard_state.voted_for = voted_for;
         self.held.clear();
-        // The first election uses special timeouts. If they stayed in force, the first failover would take several
-        // times as long.
+        // The preferred leader gets a head start in the group's first election, so the other voters have long timeouts.
+        // If those stayed in force, the first failover would take several times as long.
         if had_first_timeout {
             self.restart_election_timer();
         }

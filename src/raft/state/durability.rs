@@ -34,7 +34,9 @@ pub(crate) const STALLED_WRITE_ELECTIONS: u32 = 2;
 struct EntryWrites {
     first_write: WriteId,
     last_write: WriteId,
+    /// The index of the first entry.
     first: Index,
+    /// The index of the last entry.
     last: Index,
 }
 
@@ -58,9 +60,12 @@ impl EntryWrites {
 #[derive(Clone, Debug)]
 #[repr(C)]
 pub(crate) struct Durability {
+    /// The latest write that was issued.
     issued: WriteId,
+    /// The latest write that has completed.
     durable: WriteId,
     durable_index: Index,
+    /// Ticks for which writes have been pending without any of them completing.
     stalled_ticks: u32,
     pending: Queue<EntryWrites>,
 }

@@ -9,8 +9,9 @@ use crate::state::durability::Durability;
 use crate::state::queue::Queue;
 use margay_types::ReplicaNumber;
 
-/// The maximum number of messages that wait for writes. Newer responses replace older ones, so this limit is reached
-/// only while the disk is stalled. Further messages are dropped, which is safe because the network may drop them too.
+/// The maximum number of messages that wait for writes. Newer responses replace older ones, so the queue normally grows
+/// this long only while the disk is stalled. Further messages are dropped, which is safe because the network may drop
+/// them too.
 /// Tests: `answers_that_wait_for_a_write_are_bounded`,
 /// `answers_do_not_pile_up_behind_a_hard_state_that_is_not_durable`.
 pub(crate) const HELD_MESSAGES_MAX: usize = 4_096;
@@ -71,8 +72,8 @@ impl HeldMessages {
         }
     }
 
-    /// Overwrites a queued message that `held` makes redundant, if one waits for the same write and has the same
-    /// receiver. Returns whether there was one.
+    /// Looks for a queued message that `held` makes redundant, and overwrites it. Only messages with the same receiver
+    /// and the same write qualify. Returns whether a message was overwritten.
     ///
     /// While the disk is stalled, peers keep sending requests, and only the newest response to each peer is worth
     /// keeping.

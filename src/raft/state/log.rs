@@ -55,6 +55,7 @@ pub(crate) struct Log {
     /// A copy of the last run, or a run that stands for the floor if the log is empty. Nearly all lookups are for the
     /// newest term, and can then skip `runs`.
     newest: TermRun,
+    /// The sizes of the entries in the tail, in bytes, oldest first.
     sizes: VecDeque<u32>,
     tail_entries_max: usize,
     floor: Position,

@@ -45,9 +45,9 @@ pub(crate) struct MemoryState {
     /// During a forced recovery, the configuration to append once this replica is the leader. In a forced recovery, an
     /// operator lets this replica continue the group alone.
     pub(crate) takeover_configuration: Option<Box<Configuration>>,
-    /// The standing from before a forced recovery. It is saved instead of the current standing until the new
-    /// configuration has been appended. A crash before then restores the old voters, which must not count on this
-    /// replica.
+    /// The standing from before a forced recovery. Until the new configuration has been appended, this standing is
+    /// written to disk in place of the current one. After a crash in that period the old voters are in force again, and
+    /// this replica must not count towards their quorums.
     pub(crate) stored_standing: Option<Standing>,
     /// The state of the lineage comparison, or `None` until that comparison is enabled.
     pub(crate) lineage_state: Option<Box<LineageState>>,
@@ -60,16 +60,16 @@ pub(crate) struct MemoryState {
 pub(crate) struct LineageState {
     /// The terms of the entries up to the floor, and the known marks, including those of later terms.
     pub(crate) past_terms: Lineage,
-    /// The term of the last leader whose lineage was compared, and did not contradict any locally committed entry.
+    /// The term of the last leader whose lineage was compared with the local one and contradicted no committed entry.
     pub(crate) compared_term: Term,
-    /// The index at which the log of the leader of `compared_term` contradicts local entries that are not known to be
-    /// committed.
+    /// The index at which uncommitted local entries conflict with the leader's log, according to the last comparison.
     pub(crate) conflict: Option<Index>,
     /// A member that was proven to have forgotten promises, and the last entry of the local log at the time of the
     /// proof.
     pub(crate) forgetful_member: Option<(ReplicaNumber, Position)>,
     /// The term in which this replica last deleted conflicting entries, and the first index that it deleted.
     pub(crate) last_deletion: Option<(Term, Index)>,
+    /// The data that this replica may have lost, to be reported to an operator.
     pub(crate) losses: PossibleLosses,
     /// For each member that has restarted, the promises that were known when its restart was noticed.
     pub(crate) promises_before_restart: Vec<(ReplicaNumber, MemberPromises)>,
@@ -81,8 +81,9 @@ pub(crate) struct RecallState {
     /// Whether the recall checks the state that was found on disk at startup. If so, the replica briefly sends no votes
     /// or acknowledgements while it waits for the responses. The only voter of a group skips this check.
     pub(crate) is_startup_check: bool,
-    /// The replica's term when the recall began. `last` is its last index at that time.
+    /// The replica's term when the recall began.
     pub(crate) term: Term,
+    /// The replica's last index when the recall began.
     pub(crate) last: Index,
     /// The members that have responded.
     pub(crate) responders: Vec<ReplicaNumber>,

@@ -114,7 +114,9 @@ pub(crate) struct Progress {
     match_index: Index,
     next_index: Index,
     state: ModeState,
+    /// The latest round that the member has echoed.
     confirmed: Round,
+    /// Ticks since the member last echoed a new round.
     silent_ticks: u32,
     pub(crate) sticky_ticks: Option<Ticks>,
     pub(crate) applies: bool,

@@ -58,8 +58,8 @@ pub(crate) struct Leader {
     pub(crate) append_rounds_ticks: u32,
     pub(crate) reads: LeaderReads,
     pub(crate) transfer: Option<Transfer>,
-    /// Whether this leader has asked a member to campaign in this term. The member may do so at any later time, and the
-    /// voters would not wait for their election timeouts, so the leader can no longer hold a lease.
+    /// Whether this leader has asked a member to campaign in this term. If so, the member could be elected at any
+    /// moment, without any timeout expiring. The leader can then no longer serve reads under a lease.
     pub(crate) has_sent_timeout_now: bool,
     /// The members that voted for this leader.
     pub(crate) elected_by: Vec<ReplicaNumber>,

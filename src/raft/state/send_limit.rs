@@ -13,7 +13,7 @@
 //!       └─────────────────────┴───────────────────┴── none accepted ─┘
 //! ```
 
-/// The base of the limit, which doubles with each step. The first limit after "one entry" is twice this value.
+/// The base of the limit. After `n` steps, the limit is `STEP_BYTES << n`, so the first step leads to 4 KiB.
 const STEP_BYTES: u64 = 2 << 10;
 /// The number of steps after which the limit is lifted. By then, the limit is far larger than the default flow control
 /// window.

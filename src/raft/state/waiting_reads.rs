@@ -30,11 +30,12 @@ pub(crate) struct ReadRound {
     pub(crate) index: Index,
 }
 
-/// The reads that are waiting on a leader. Those in `confirming` belong to the round in flight, and those in `arrived`
-/// wait for the next round.
+/// The reads that are waiting on a leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderReads {
+    /// The reads that wait for the next round.
     arrived: Vec<Requester>,
+    /// The reads that the round in flight is confirming.
     confirming: Vec<Requester>,
     current_round: Option<ReadRound>,
 }
@@ -42,6 +43,7 @@ pub(crate) struct LeaderReads {
 /// A read that a follower has forwarded to its leader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ForwardedRead {
+    /// The number of the request that was sent to the leader.
     pub(crate) request: u64,
     pub(crate) read: ReadId,
     waited_ticks: u32,

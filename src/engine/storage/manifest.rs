@@ -41,6 +41,7 @@ const NODES_FILE_BYTES_MAX: usize = 2 << 20;
 /// The format in which new manifests are written.
 const FORMAT_FIRST: u16 = 1;
 const MAGIC: [u8; 8] = *b"MARGAYMF";
+/// The offset of the first byte that the checksum covers.
 const CHECKED_FROM: usize = 12;
 const _: () = assert!(size_of::<Layout>() == MANIFEST_HEADER_BYTES);
 
@@ -52,7 +53,7 @@ pub enum ManifestKind {
     Node = 1,
     /// The manifest of a log; see [`super::log_manifest`].
     Log = 2,
-    /// The table of the cluster's nodes. The shard encodes its body, and its files grow with that body.
+    /// The table of the cluster's nodes. Its body is encoded outside this module, and its files grow with the body.
     Nodes = 3,
 }
 
@@ -297,7 +298,7 @@ pub struct ManifestFiles<D: Disk> {
     kind: ManifestKind,
     format: u16,
     counter: u64,
-    /// Whether this is a log's manifest whose files have both been written at their full size. If so, an update writes
+    /// Whether this is a log's manifest, and both files have been written at their full size. If so, an update writes
     /// only the part of each file that is in use.
     has_full_size: bool,
 }

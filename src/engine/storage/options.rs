@@ -1,8 +1,11 @@
 //! Defines the sizes and limits of a log. The defaults are the production values; tests use smaller ones.
 //!
 //! A log is written in *batches*, each of which is one durable write, into files of a fixed size, the *segments*.
-//! Besides its records, a batch has a *directory*, which lists the records in *runs* of adjacent ones. It may also have
-//! a *witness*, a record that confirms that earlier batches became durable and holds copies of their directories.
+//! Besides its records, a batch contains:
+//!
+//! * a *directory*, which lists the records. Each of its elements describes a *run* of adjacent records;
+//! * optionally a *witness*, a record that confirms that earlier batches became durable. It holds copies of their
+//!   directories.
 
 use crate::limits;
 use crate::storage::batches::open_batch::OpenBatch;
@@ -201,7 +204,7 @@ impl LogOptions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sequence(pub u64);
 
-/// Says whether the log reports it when a record becomes durable.
+/// Says whether the log sends a notification when a record becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
     /// The log reports the write to the Raft core of the record's group, under this id.

@@ -41,7 +41,7 @@ pub const RECORD_PAYLOAD_BYTES_MAX: usize = (1 << 24) - 1;
 const CHECKSUM_BYTES: usize = 4;
 
 /// The offset of the `parts` field in a command's payload. The payload starts with session u64, sequence u64, distance
-/// u16, and parts u16.
+/// u16, and parts u16. See [`RecordView::parts`].
 const PART_COUNT_OFFSET: usize = 18;
 
 const _: () = assert!(size_of::<Header>() == RECORD_HEADER_BYTES);
@@ -159,7 +159,8 @@ pub fn claimed_bytes(header: &[u8; RECORD_HEADER_BYTES]) -> usize {
     record_bytes(usize::from(a) | usize::from(b) << 8 | usize::from(c) << 16)
 }
 
-/// A checked record, borrowed from the bytes that contain it.
+/// A parsed record, borrowed from the bytes that contain it. Either its checksum was verified, or this process created
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordView<'a> {
     fields: RecordFields,
@@ -361,8 +362,10 @@ impl<'a> RecordView<'a> {
         })
     }
 
-    /// Returns the `parts` field of a command whose entry the state machine may keep as part of its state. The field is
-    /// reserved for a count of separately kept pieces, and is 0 in every valid command. Returns 0 for any other record.
+    /// Returns the `parts` field of an `EntryKind::CommandKeeping` entry, or 0 for any other record.
+    ///
+    /// The field is reserved: it would count the pieces of the entry that a state machine retains separately. Valid
+    /// commands set it to 0.
     #[must_use]
     pub fn parts(&self) -> u16 {
         if self.fields.kind != RecordKind::Entry(EntryKind::CommandKeeping) {

@@ -29,8 +29,9 @@ pub enum RecordKind {
     Adopt,
     /// Removes the group's replica from this log.
     GroupRemoved,
-    /// Copies of entries that a state machine keeps as part of its state. They are written to free the log file with
-    /// the originals, or because they were received from another member or from a backup.
+    /// Copies of entries that a state machine keeps as part of its state. Copies are written so that the log file with
+    /// the originals can be freed. Such entries that arrive from another member or from a backup are also stored as
+    /// copies.
     Relocated,
     /// Confirms that recent writes of the log became durable; see [`super::witness`].
     Witness,
@@ -41,8 +42,8 @@ pub enum RecordKind {
     /// Says that an operator has accepted what is left of a damaged replica. Recovery ignores the replica's losses
     /// before this record.
     Accepted,
-    /// Says that an operator has let the group continue without its quorum. The `term` field of the header holds the
-    /// group's new recovery number, which distinguishes the group from what it was before.
+    /// Says that an operator has forced the group to continue without its quorum. The `term` field of the header holds
+    /// the group's new recovery number, by which clients can tell that this has happened.
     Recovered,
 }
 

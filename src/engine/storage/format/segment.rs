@@ -32,6 +32,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 pub const SEGMENT_FORMAT: u16 = 1;
 
 const MAGIC: [u8; 8] = *b"MARGAYSG";
+/// The offset of the first header byte that the checksum covers.
 const CHECKED_FROM: usize = 12;
 
 /// The header of a segment.
@@ -173,8 +174,9 @@ pub(crate) fn segment_number(file_name: &str) -> Option<u32> {
     (segment_path(Path::new(""), number) == Path::new(file_name)).then_some(number)
 }
 
-/// Returns the directory of a log within the data directory `data`. Here `log_id` is the number of the log on its node,
-/// not the random id in the log's headers.
+/// Returns the directory of a log within the data directory `data`.
+///
+/// `log_id` is the number of the log on its node. It is unrelated to the random `SegmentHeader::log_id`.
 #[must_use]
 pub fn log_directory(data: &Path, log_id: u32) -> PathBuf {
     data.join(format!("log-{log_id}"))

@@ -86,7 +86,8 @@ pub enum WitnessError {
     /// The record is intact, but is not the witness of this batch.
     #[error("the witness belongs to another batch")]
     Foreign,
-    /// The record is intact, but the item with this number has invalid values.
+    /// The record is intact, but the item at this position (counted from 0) is truncated, or its directory is too
+    /// large.
     #[error("item {0} of the witness is invalid")]
     Item(usize),
 }

@@ -1,14 +1,16 @@
 //! Appends entries, hard states and other records to the open batch, and creates and removes the groups of a log.
 //!
-//! The *open batch* collects records in memory until they are written together. Appending an entry costs one copy, one
-//! checksum and the update of a few numbers. The in-memory index of entries grows by one item per group, term and
-//! batch, not by one per entry.
+//! The *open batch* collects records in memory until they go to disk together. Batches are numbered by their
+//! *sequence*, and are stored in log files called *segments*. A batch is *covered* once a later durable batch records
+//! it as durable.
 //!
-//! Each entry must directly follow the last entry of its group. Any other index is a bug in the caller, and panics.
+//! Appending an entry costs one copy, one checksum and the update of a few numbers. The in-memory index of entries
+//! grows by one item per group, term and batch, not by one per entry. Each entry must directly follow the last entry of
+//! its group. Any other index is a bug in the caller, and panics.
 //!
-//! A group's Raft core labels each of its writes with a `WriteId`. For every group, a batch remembers the latest write
-//! whose last record it contains. The log reports that write when the batch is durable. Later the batch becomes
-//! *covered*, which means that a later durable batch records it as durable.
+//! A group's Raft core labels each request to store records with a `WriteId`. Such a *write* may consist of several
+//! records. The log reports the id once the batch with the last of these records is durable. If several writes of a
+//! group end in one batch, only the latest is reported.
 
 use crate::storage::batches::open_batch::{AppendedRecord, NO_RUN};
 use crate::storage::contents::{GroupContents, RecordAddress, ReplicaIdentity, StoredCheckpoint};
@@ -135,8 +137,8 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Appends a record of release marks. Each mark names a part of an entry that the state machine no longer needs,
-    /// and the entry whose application made that part unnecessary.
+    /// Appends a record of release marks. A mark says that the state machine no longer needs a certain part of an old
+    /// entry. It also names the later entry that made the part unnecessary.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].

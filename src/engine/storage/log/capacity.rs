@@ -1,10 +1,12 @@
 //! Tracks how much space the log has left, and decides which records may use it.
 //!
-//! A log on a full disk must still be able to store votes, and to write the checkpoints that free space. So it refuses
-//! less important records first. It also holds back one *spare* (an empty, preallocated segment) as its *reserve*.
+//! The log consists of fixed-size files called *segments*. A *spare* is an empty, preallocated segment.
 //!
-//! The log reports how full it is by three watermarks, or *marks*. Once no more segments can be created, the mark
-//! follows from the number of ready spares, including the reserve:
+//! A log on a full disk must still be able to store votes, and to write the checkpoints that free space. So it refuses
+//! less important records first. It also holds back the last spare as its *reserve*.
+//!
+//! The log reports how full it is as a `SpaceLevel`. Once no more segments can be created, the level follows from the
+//! number of ready spares, including the reserve:
 //!
 //! ```text
 //!   3 or more   free      everything is accepted
@@ -16,13 +18,15 @@
 //! *Head records* repeat each group's term, vote and log position in every segment, so that older segments can be
 //! freed.
 //!
-//! The soft mark comes earlier in two cases. A log with *kept entries* (entries that a state machine retains as part of
-//! its state) needs space to release some of them, and to copy the others out of old segments. A log may also be
-//! configured to reserve space for its next checkpoints.
+//! The point at which the soft level begins is the *soft mark*. Two things make the log reach it with more spares left:
+//!
+//! * State machines may retain entries as part of their state. The log needs extra space to delete such entries, and to
+//!   copy them out of old segments.
+//! * The log may be configured to reserve space for its next checkpoints.
 //!
 //! The in-memory index of entries has its own limit. While a member is down, the index grows with every batch, and it
-//! must still fit into memory at the next start. Near that limit the log reports the soft mark, and at the limit the
-//! hard mark.
+//! must still fit into memory at the next start. Near that limit the log reports the soft level, and at the limit the
+//! hard level.
 
 use crate::limits;
 use crate::storage::batches::open_batch::OpenBatch;
@@ -87,8 +91,8 @@ impl<D: Disk> Log<D> {
     fn disk_space_level(&self) -> SpaceLevel {
         let spares = self.spares.state().borrow();
         if spares.can_make() {
-            // Count the segments for which the disk reported space. A log that uses segments as fast as they are
-            // created would otherwise notice a full disk only after it has used all the space.
+            // Also count the segments that the disk's free space would hold, but that do not exist yet. Otherwise a log
+            // that uses segments as fast as they are created would notice a full disk only after using all of it.
             let is_short = spares.obtainable_count() < FREE_SPARES_MIN + self.added_reserve;
             return if is_short {
                 SpaceLevel::Soft
@@ -179,9 +183,9 @@ impl<D: Disk> Log<D> {
         self.spares.state().borrow().ready_count() as u64 * self.segment_bytes
     }
 
-    /// Returns how many bytes can be written before the log reaches its soft mark. The first number counts the space in
-    /// existing segments, the second the space in segments that can still be created. Both are 0 once the mark is
-    /// reached.
+    /// Returns how many bytes can be written before the log reaches `SpaceLevel::Soft`, as two numbers: the space in
+    /// existing segments, and the space in segments that can still be created. Both are 0 unless the level is
+    /// `SpaceLevel::Free`.
     pub fn bytes_before_soft_mark(&self) -> impl Future<Output = (u64, u64)> + use<D> {
         let (free, segment_bytes) = (self.free_bytes(), self.segment_bytes);
         let is_free = self.space_level() == SpaceLevel::Free;

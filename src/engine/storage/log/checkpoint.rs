@@ -143,14 +143,15 @@ impl<D: Disk> Log<D> {
     ) -> Result<Sequence, StorageError> {
         let from = pointer.at.index.next();
         if pointer.tail == TailAction::Cut && self.last(group).index >= from {
-            // The pointer also records this cut. But once a later pointer supersedes it, recovery ignores damage to the
-            // old pointer, so the cut needs a record of its own.
+            // The pointer also says that the later entries are removed. But once a newer pointer supersedes it,
+            // recovery ignores damage to it. So the removal needs a truncation record of its own.
             let meta = MetaRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
             self.append_meta(meta, &[], Waiter::Nobody)?;
             self.note_cancellation();
         }
         let pointer = CheckpointPointer {
-            // This sequence is greater than that of every batch with an entry that the checkpoint replaces.
+            // A nonzero `first_origin` marks the checkpoint as streamed. The value is greater than the sequence of
+            // every batch with an entry that the checkpoint replaces.
             first_origin: self.next_sequence,
             ..*pointer
         };

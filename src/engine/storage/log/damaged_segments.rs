@@ -1,10 +1,13 @@
-//! Tracks segments that turn out to be damaged or deleted while their replicas keep running, and selects segments for
-//! the *scrub*, which rereads the log to find damage early.
+//! Tracks segments (log files) that turn out to be damaged or deleted while their replicas keep running. Also selects
+//! segments for the *scrub*, which rereads the log to find damage early.
 //!
-//! The log must stop depending on a damaged segment, so the segment is emptied like any other. New checkpoints replace
-//! its records, and members that need its old entries receive a checkpoint instead. *Kept entries*, which a state
-//! machine retains as part of its state, are copied to a new segment, or fetched from other members if they are
-//! damaged. The segment is then freed, and its file can be overwritten.
+//! The log must stop depending on a damaged segment. That happens in the same way as for any old segment:
+//!
+//! * New checkpoints replace its records. Members that need its old entries receive a checkpoint instead.
+//! * Entries that a state machine retains as part of its state are copied to a new segment. If they are damaged, they
+//!   are fetched from other members.
+//!
+//! The segment is then freed, and its file can be overwritten.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -27,6 +30,7 @@ pub struct ScrubTarget {
     pub name: SegmentName,
     /// The sequence of the first batch in the segment.
     pub first_sequence: u64,
+    /// The sequence of the last batch to verify.
     pub(in crate::storage) last_sequence: u64,
     _pin: Rc<()>,
 }
@@ -94,8 +98,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Returns whether a damaged or deleted segment is still in use, or may still be listed in the manifest on disk. In
-    /// the second case, the next start would still look for the segment.
+    /// Returns whether a damaged or deleted segment is still in use, or may still be listed in the manifest (the
+    /// on-disk list of segments). While it is listed, the next start would look for the segment.
     #[must_use]
     pub fn has_damaged_segments(&self) -> bool {
         !self.damaged_segments.is_empty() || !self.spares.state().borrow().unlisting.is_empty()

@@ -21,8 +21,7 @@ pub enum EntryLookup {
 }
 
 impl<D: Disk> Log<D> {
-    /// Returns the memory that appending or looking up an entry of this group reads first, so that the caller can
-    /// prefetch it.
+    /// Returns an address for the caller to prefetch: the group's index of entries, which appends and lookups read.
     #[inline]
     pub(crate) fn prefetch_target(&self, group: GroupId) -> Option<&impl Sized> {
         self.groups.find(group).map(|group| &group.tail)
@@ -63,7 +62,7 @@ impl<D: Disk> Log<D> {
         EntryLookup::Memory(entries)
     }
 
-    /// Returns access to the batch that contains the entries of `item`, if that batch is in memory.
+    /// Returns a handle for sharing the entries of `item` without copying, if their batch is in memory.
     fn lender(&self, item: &IndexItem) -> Option<BatchLender<'_>> {
         let holds = |pending: &&PendingBatch| pending.batch.sequence() == item.sequence;
         if let Some(open) = self.open.as_ref().filter(holds) {

@@ -1,12 +1,13 @@
-//! Writes *head records*, which repeat the term, vote and log position of every group in every segment.
+//! Writes *head records*, which repeat the term, vote and log position of every group in every segment (log file).
 //!
 //! A group may not vote for a long time. Without head records, the old segment with its last hard state could not be
-//! freed. With them, older segments are not needed for hard states once a newer segment has a head record of every
-//! group.
+//! freed. Once a newer segment has a head record of every group, older segments are not needed for hard states.
 //!
-//! Head records are added, a limited number at a time, to batches that are written anyway, until every group has a head
-//! record in the current segment. If a replica has *recollections* (what it remembers of the other members), a record
-//! with them precedes its head record.
+//! Head records are added to batches (disk writes) that are written anyway. Each batch gets a limited number, until
+//! every group has a head record in the current segment.
+//!
+//! A replica's *recollections* are what it remembers of the other members. If it has any, they are repeated too, in a
+//! record before its head record.
 
 use crate::limits;
 use crate::storage::device::disk::Disk;

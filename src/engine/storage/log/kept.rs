@@ -1,9 +1,12 @@
 //! Finds, reads and garbage-collects *kept entries*: log entries that a state machine retains as part of its state.
 //! They must stay on disk after a checkpoint has replaced the entries around them.
 //!
-//! The log does not know which entries a machine still keeps. So every entry that may be kept holds its segment until
-//! the shard *sweeps* it. A sweep removes the entries that are not in the *live set*, the list of kept entries in a
-//! checkpoint. That checkpoint must be *covered*: a later durable batch must confirm that the checkpoint is durable.
+//! The log does not know which entries a machine still keeps. So every entry that may be kept prevents its segment (log
+//! file) from being freed, until the shard *sweeps* it. Each checkpoint lists the entries that were kept at that point,
+//! and a sweep forgets the others.
+//!
+//! A batch of records is *covered* once a later durable batch confirms that it is durable. A sweep must use a covered
+//! checkpoint.
 //!
 //! Any intact record with the right [`EntryId`] is a valid instance of a kept entry. It may be the original or a copy,
 //! wherever and whenever it was written.
@@ -71,11 +74,11 @@ impl<D: Disk> Log<D> {
         numbers.filter(|number| self.kept.usage(*number).bytes > 0)
     }
 
-    /// Returns the newest batch that contains the group's checkpoint pointer, or copies of kept entries that are not
-    /// covered yet.
+    /// Returns the later of two batches: the batch with the record that completes the group's newest checkpoint, and
+    /// the newest uncovered batch with copies of any group's kept entries.
     ///
-    /// A caller can wait until this batch is covered. That does not hold for the newest batch of the log: an idle log
-    /// ends with a batch that only confirms earlier batches, and nothing covers that batch.
+    /// A caller can wait until the returned batch is covered. Waiting for the log's newest batch instead might never
+    /// end: an idle log ends with a batch that only confirms earlier batches, and nothing covers that batch.
     #[must_use]
     pub fn newest_for_kept(&self, group: GroupId) -> Sequence {
         let copies = Sequence(self.kept.newest_relocation().unwrap_or(0));
@@ -184,8 +187,8 @@ impl<D: Disk> Log<D> {
 }
 
 impl LoadedKeptEntries {
-    /// Removes the gaps that were reserved for the unreadable entries `bad` from `bytes`, and adds these entries to
-    /// `missing`.
+    /// Removes the space that was allotted to the unreadable entries `bad` from `self.bytes`, and adds their ids to
+    /// `self.missing`.
     fn remove_unreadable(&mut self, mut bad: Vec<EntryToRead>) {
         if bad.is_empty() {
             return;

@@ -117,8 +117,11 @@ impl<F: Clone> CoalescedRead<F> {
 pub struct ChunkReader<D: Disk> {
     disk: D,
     group: GroupId,
+    /// The index of the checkpoint.
     at: Index,
+    /// The number of the next chunk to read.
     number: u32,
+    /// The locations of the chunks that have not been read yet.
     left: VecDeque<SegmentSpan<D::File>>,
     /// The running hash of the chunks read so far, and the expected hash of all chunks. The expected hash comes from
     /// the checkpoint's pointer (its final record), so this is `None` for an unfinished checkpoint.
@@ -189,8 +192,8 @@ impl<D: Disk> Log<D> {
         self.load_items((group, first, last), &mut items, bytes_max)
     }
 
-    /// Reads the entries from `first` to `last` at the addresses that `items` gives. The group may be a damaged group
-    /// that this log does not know.
+    /// Reads the entries from `first` to `last` at the addresses that `items` gives. The group need not be in
+    /// `self.groups`, so this also works for a replica that recovery found damaged.
     ///
     /// The future returns the same errors as [`Log::load`].
     pub(in crate::storage) fn load_items(
@@ -256,8 +259,8 @@ impl<D: Disk> Log<D> {
         self.load_chunk_at((group, at), number, address)
     }
 
-    /// Reads chunk `number` of the group's checkpoint at index `at` from `address`. Recovery may have reported the
-    /// address for a damaged group that this log does not know.
+    /// Reads chunk `number` of the group's checkpoint at index `at` from `address`. The group need not be running in
+    /// this log, so this also works for a replica that recovery found damaged.
     ///
     /// The future returns the same errors as [`Log::load_chunk`].
     pub fn load_chunk_at(
@@ -382,13 +385,13 @@ struct LoadRequest {
     bytes_max: usize,
 }
 
-/// Extracts the requested records from the bytes of one read. `span` is the segment number and the offset to report in
-/// errors.
+/// Extracts the requested records from the bytes of one read.
 #[derive(Clone, Copy)]
 struct EntryPicker {
     group: GroupId,
     last: Index,
     bytes_max: usize,
+    /// The segment number and the offset to report in errors.
     span: (u32, u32),
 }
 

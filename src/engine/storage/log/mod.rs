@@ -108,6 +108,7 @@ pub(super) struct PendingBatch {
     pub(super) batch: OpenBatch,
     pub(super) segment: SegmentName,
     pub(super) offset: u32,
+    /// For each group, the latest write to report once this batch is durable.
     pub(super) waiting: Vec<(GroupId, WriteId)>,
 }
 
@@ -116,6 +117,7 @@ pub(super) struct PendingBatch {
 pub(crate) struct ReadyBatches {
     /// The total size of the records in these batches.
     pub(crate) bytes: u64,
+    /// Whether at least one of these batches is full.
     pub(crate) is_full: bool,
     pub(crate) newest: Sequence,
 }
@@ -126,17 +128,20 @@ pub struct Log<D: Disk> {
     pub(super) disk: D,
     pub(super) options: LogOptions,
     pub(super) log_id: u32,
+    /// A number that rises with each restart of the process.
     pub(super) recovery_epoch: u64,
     pub(super) segment_bytes: u64,
+    /// The memory blocks in which batches are built and cached.
     pub(super) pool: Pool,
     pub(super) groups: GroupLogs,
     /// The segments that hold batches, oldest first. New batches go into the last segment.
     pub(super) segments: VecDeque<Segment<D::File>>,
     pub(super) spares: Spares<D>,
+    /// Counts the uses that prevent each segment from being freed.
     pub(super) ledger: SegmentLedger,
+    /// The addresses of *kept entries*, which state machines retain as part of their state.
     pub(super) kept: KeptEntries,
-    /// The number of extra spares that the log keeps for copying kept entries and for large checkpoints. Kept entries
-    /// are entries that a state machine retains as part of its state.
+    /// The number of extra spares that the log holds for copying kept entries and for large checkpoints.
     pub(super) added_reserve: usize,
     /// The number of spares that the next checkpoints need. It is included in `added_reserve`.
     pub(super) checkpoint_reserve: usize,
@@ -157,6 +162,7 @@ pub struct Log<D: Disk> {
     /// The total number of items in the entry indexes of all groups.
     pub(super) index_items: usize,
     pub(super) index_items_max: usize,
+    /// Tracks the writes in flight, and which batches are durable and covered.
     pub(super) commit: GroupCommit,
     pub(super) batch_cache: BatchCache,
     /// The number of blocks of `pool` that are reserved for records which are appended without a prior call to
@@ -165,6 +171,7 @@ pub struct Log<D: Disk> {
     /// The bytes at the end of the last segment that are reserved, while no spare is ready, for records which are
     /// appended without a prior call to `make_space`.
     pub(super) reserved_tail_bytes: u64,
+    /// The batch to which records are being appended.
     pub(super) open: Option<PendingBatch>,
     /// Full batches that wait for a write slot, oldest first.
     pub(super) full: VecDeque<PendingBatch>,
@@ -175,17 +182,19 @@ pub struct Log<D: Disk> {
     pub(super) tail_offset: u64,
     /// The total size of the batches submitted since the process started.
     pub(super) written_bytes: u64,
+    /// The hash of the last submitted batch's header, to which the next batch is chained.
     pub(super) last_hash: HeaderHash,
     /// The lowest group id that may still lack a head record in the last segment. `None` once every group has a head
     /// record there.
     pub(super) heads_from: Option<GroupId>,
     pub(super) failure: Option<StorageError>,
     read_cache: span::ItemReadCache,
+    /// The reusable buffer for the result of `on_written`.
     reported: Vec<(GroupId, WriteId)>,
 }
 
 impl<D: Disk> Log<D> {
-    /// Returns the id of this log.
+    /// Returns the random id that the headers of this log's segments carry.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.log_id

@@ -1,7 +1,7 @@
 //! Keeps checkpoints readable while they are being sent to a member or a backup.
 //!
-//! A newer checkpoint may replace the checkpoint during the transfer, and the segments of the old checkpoint could then
-//! be freed. *Pinning* the checkpoint keeps these segments in use.
+//! A newer checkpoint may replace the checkpoint during the transfer. The segments (log files) with the chunks of the
+//! old checkpoint could then be freed. *Pinning* the checkpoint keeps these segments in use.
 
 use crate::storage::contents::RecordAddress;
 use crate::storage::device::disk::Disk;
@@ -78,9 +78,12 @@ impl<D: Disk> Log<D> {
 
     /// Measures how many segments the group keeps in use for members that lag behind.
     ///
-    /// Returns 0 unless the group's oldest entries are needed only for such members, because a checkpoint already
-    /// replaces them. Otherwise returns the number of segments with entries of the group. If more unused segments than
-    /// that cannot be freed before those segments, returns that greater number.
+    /// Returns 0 unless a checkpoint already replaces the group's oldest entries, so that only such members need them.
+    /// Otherwise returns the greater of two numbers:
+    ///
+    /// * the segments that contain entries of the group;
+    /// * the unused segments that wait for older segments to be freed, if any of these older segments has entries of
+    ///   the group.
     #[must_use]
     pub fn segments_for_members(&self, group: GroupId) -> usize {
         let state = self.groups.expect(group);

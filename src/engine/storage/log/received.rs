@@ -1,7 +1,8 @@
 //! Appends the entries that a follower receives from its leader, without re-encoding them.
 //!
-//! These entries usually arrive in long *runs*: plain commands of one group and term with consecutive indexes. The
-//! in-memory index is updated for a whole run in a batch at once, instead of for every entry.
+//! These entries usually arrive in long *runs*: entries of kind `CommandPlain` of one group and term, with consecutive
+//! indexes. The in-memory index is updated once for all entries of a run that fit into the batch (the next disk write),
+//! instead of once per entry.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;

@@ -205,8 +205,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Returns the number of unused segments that cannot be freed before older segments, and the uses of the older
-    /// segments that block them.
+    /// Returns two things about the unused segments that must wait until older segments are freed: their number, and
+    /// the older segments that block them. The blockers are keyed by segment number, and come with their use counts.
     pub(super) fn blocked_segments(&self) -> (usize, BTreeMap<u32, UseCounts>) {
         let (mut waiting, mut blockers, mut older) = (0, 0, Vec::new());
         for (live, uses) in self.full_segments() {
@@ -342,7 +342,7 @@ impl<D: Disk> Log<D> {
         self.segments.len()
     }
 
-    /// Returns the number of segments in the log's manifest, including spare segments. Each is an open file.
+    /// Returns the number of segments in the log's manifest (its on-disk list of segments), including spare segments.
     #[must_use]
     pub fn listed_segments(&self) -> usize {
         self.spares.state().borrow().listed_count()
@@ -445,8 +445,8 @@ impl<D: Disk> Log<D> {
 
     /// Returns whether the segment at position `at` of `segments` may be freed.
     ///
-    /// Unless the segment is the oldest, the next manifest must record where its predecessor ends (`is_noted_full`).
-    /// That lets recovery see that the segment was freed, and not lost.
+    /// Unless the segment is the oldest, the end of its predecessor must have been recorded for the next manifest
+    /// (`is_noted_full`). That lets recovery see that the segment was freed, and not lost.
     fn can_free(&self, at: usize) -> bool {
         let Some(segment) = self.segments.get(at) else {
             return false;
@@ -465,8 +465,8 @@ impl<D: Disk> Log<D> {
             && self.ledger.uses(name.number) == UseCounts::default()
     }
 
-    /// Applies the changes that waited for their batch to be covered: new checkpoints, copies of kept entries, and the
-    /// end of uses of segments. Called after each successful write.
+    /// Called after each successful write, to act on the batches that have become covered. Their checkpoints and their
+    /// copies of kept entries take effect, and the records that they replace stop keeping segments in use.
     pub(super) fn on_covered(&mut self) {
         let covered = self.commit.covered();
         let covered = if mutant::is(Mutant::ReleasedUncovered) {

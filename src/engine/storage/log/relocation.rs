@@ -1,15 +1,18 @@
-//! Copies kept entries out of a segment that is mostly garbage, so that the segment can be freed.
+//! Copies kept entries out of a segment (log file) that is mostly garbage, so that the segment can be freed.
 //!
 //! A *kept entry* is a log entry that a state machine retains as part of its state. It may be needed for a long time,
-//! and a single kept entry would keep its whole segment in use. So such entries are appended again, and the copies
-//! replace the originals once they are *covered*: a later durable batch confirms that they are durable.
+//! and a single kept entry would keep its whole segment in use. So such entries are appended again. The segment that
+//! they are copied from is the *source*.
+//!
+//! The copies replace the originals once they are *covered*, which means that a later durable batch confirms that they
+//! are durable.
 //!
 //! ```text
 //!   source   │ ··· 17 ······· 42 ···· │     current   │ ... copies(17, 42) │   once covered, the source can be freed
 //! ```
 //!
-//! A record of copies contains complete entries of one group, byte for byte. It does not change the group's Raft log,
-//! and cancels no older record. Kept entries that are received from other members are stored in the same way.
+//! A record of copies contains complete entries of one group, byte for byte. It does not change the group's Raft log.
+//! Kept entries that are received from other members are stored in the same way.
 //!
 //! Copying begins in any of these cases:
 //! * The segments that are in use only for kept entries are more than half garbage, not counting an allowance of a few
@@ -18,7 +21,7 @@
 //! * A segment with kept entries is damaged.
 //!
 //! Some segments can be freed only after all older segments, for example because they contain a truncation. Unused
-//! segments that are blocked in this way count as garbage too. To unblock them, the oldest segment is copied out.
+//! segments that are *blocked* in this way count as garbage too. To unblock them, the oldest segment is copied out.
 
 use crate::limits::{KEPT_ALLOWANCE_SEGMENTS, KEPT_PIECE_BYTES, WRITE_UNIT_BYTES};
 use crate::storage::contents::LiveSegment;
@@ -39,8 +42,8 @@ use margay_types::mutant::{self, Mutant};
 /// The approximate number of bytes that each kept entry adds to a checkpoint, which lists the kept entries.
 const CHECKPOINT_BYTES_PER_ENTRY: u64 = 8;
 
-/// While space is short, the number of segments' worth of entries that may be copied per blocked segment. There is no
-/// limit at `SpaceLevel::Hard` and above.
+/// Limits the copying that is done to unblock segments while space is short. For each blocked segment, this many
+/// segments' worth of entries may be copied. The limit does not apply at `SpaceLevel::Hard` and above.
 const WAITING_COST_MAX: u64 = 4;
 
 /// A segment whose kept entries should be copied out.
@@ -48,8 +51,7 @@ const WAITING_COST_MAX: u64 = 4;
 pub struct RelocationSource {
     /// The number and generation of the segment.
     pub name: SegmentName,
-    /// Whether the copying is urgent: garbage grows faster than it is cleaned, space is short, or the segment is
-    /// damaged.
+    /// Whether the copying is urgent: much garbage has accumulated, space is short, or the segment is damaged.
     pub is_urgent: bool,
     /// The group and the entry at which the search for the segment's entries continues. `None` once the search is
     /// complete.
@@ -164,8 +166,9 @@ impl<D: Disk> Log<D> {
 
     /// Returns whether copying the kept entries out of a segment would gain enough space.
     ///
-    /// The segment must be sparse enough. It must also not consist almost entirely of earlier copies that are all still
-    /// needed. Large entries may leave much of every segment unused, and copying them again would gain nothing.
+    /// The segment must be sparse enough. It must also not be filled almost entirely with earlier copies that are all
+    /// still needed. Such a segment can look sparse, because large entries leave its end unused, but copying them again
+    /// would gain nothing.
     fn would_free_space(&self, name: SegmentName, usage: SegmentUsage, is_short: bool) -> bool {
         let is_sparse = match is_short {
             true => self.relocation_bytes_max(usage.bytes) <= self.segment_bytes / 8 * 7,
@@ -188,8 +191,9 @@ impl<D: Disk> Log<D> {
 
     /// Returns the oldest segment if it is among `sources`, and blocks a later segment that should be freed.
     ///
-    /// A blocked segment should be freed if it is damaged, even while space is plentiful. If `is_needed` is set, a
-    /// blocked segment also counts if copying it out would gain space.
+    /// A blocked segment should be freed in two cases:
+    /// * It is damaged.
+    /// * `is_needed` is set, and copying its entries out would gain space.
     fn blocking_source(
         &self,
         sources: &[(&LiveSegment<D::File>, SegmentUsage)],
@@ -221,11 +225,13 @@ impl<D: Disk> Log<D> {
         sizes.max().unwrap_or(0)
     }
 
-    /// Recomputes `added_reserve`, the number of extra spare segments. With fewer spares, a log that cannot grow
-    /// refuses ordinary commands.
+    /// Recomputes `added_reserve`, the number of extra spares (empty, preallocated segments). A log that lacks these
+    /// spares and cannot grow refuses ordinary commands.
     ///
-    /// A log with kept entries gets one extra spare for copies. Further spares hold the largest checkpoint of a group
-    /// with kept entries, or the next checkpoints of all groups (`checkpoint_reserve`), whichever needs more.
+    /// The number is the sum of:
+    /// * one spare for copies, if the log has kept entries;
+    /// * the spares for checkpoints. These hold the largest checkpoint of a group with kept entries, or the next
+    ///   checkpoints of all groups (`checkpoint_reserve`), whichever needs more.
     pub(super) fn adjust_reserve(&mut self) {
         let for_checkpoint = self.largest_live_set_bytes() / self.segment_bytes;
         let for_relocation = usize::from(self.keeping_groups().next().is_some());
@@ -297,12 +303,14 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Appends copies of kept entries of one group, which the caller has verified. The log starts to use a copy once
-    /// its batch is covered. Returns the number of entries that were written, which is less than `entries.len()` if
-    /// space ran out.
+    /// Appends copies of kept entries of one group. The caller must have verified the entries. The log starts to use a
+    /// copy once its batch is covered.
+    ///
+    /// Returns the number of entries that were written. It is less than `entries.len()` if space ran out, or if the log
+    /// had already failed.
     ///
     /// # Errors
-    /// Fails if the log has failed.
+    /// Fails if appending a record fails although the check for space has passed.
     pub fn write_relocated(
         &mut self,
         group: GroupId,

@@ -24,11 +24,12 @@ pub(in crate::storage) struct RewrittenEntry {
     pub(in crate::storage) batch_offset: u32,
     /// Offset of the record in the batch.
     pub(in crate::storage) offset: u32,
+    /// Sequence number of the batch.
     pub(in crate::storage) sequence: u64,
 }
 
 impl<D: Disk> Log<D> {
-    /// Appends an entry of a damaged group that has not been added to this log, byte for byte.
+    /// Appends an exact copy of an entry. The entry's group is damaged, and so is not yet in this log.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
@@ -67,8 +68,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Prevents the current segment from being freed. A damaged group needs the record that was just appended, but the
-    /// log's use counts do not include such groups.
+    /// Prevents the current segment from being freed, because a damaged group needs the record that was just appended.
+    /// The log's usual count of needed records does not include damaged groups.
     fn hold_last_segment(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
         segment.live.is_held = true;
@@ -101,9 +102,9 @@ impl<D: Disk> Log<D> {
         self.add_group(contents);
         self.groups.expect_mut(id).disk_only_up_to = self.commit.durable();
         self.update_reservations();
-        // The group's term and vote may be only in the oldest segment, because no head record (the copy of them in each
-        // segment) was written while the group was damaged. So free no segment until all head records are written
-        // again.
+        // Each segment repeats every group's term and vote in a *head record*, so that older segments can be freed.
+        // None was written for this group while it was damaged. So free no segment until the head records have been
+        // written again.
         for segment in &mut self.segments {
             segment.heads_complete = None;
         }

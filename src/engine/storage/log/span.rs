@@ -65,10 +65,10 @@ impl<F: Clone> SegmentSpan<F> {
 /// The result of [`SegmentSpan::read`]: a block, and the offset of the span in the block.
 type AlignedRead = (Block, usize);
 
-/// Caches the bytes of index items of which a load has consumed only a part.
+/// Caches disk reads of which the caller has consumed only a part.
 ///
-/// An index item locates a group's entries in one batch as a whole, not each entry. Without this cache, sending a large
-/// batch to a follower in thirty pieces would read the batch thirty times.
+/// An `IndexItem` locates a group's entries in one batch (disk write) as a whole, so they are always read together.
+/// Without this cache, sending a large batch to a follower in thirty pieces would read the batch thirty times.
 #[derive(Clone, Default)]
 pub(in crate::storage) struct ItemReadCache(Rc<RefCell<VecDeque<(IndexItem, AlignedRead)>>>);
 

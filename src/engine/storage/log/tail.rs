@@ -132,11 +132,12 @@ impl<D: Disk> Log<D> {
     }
 
     /// Returns whether the log should switch to a spare (an empty, preallocated segment) before the current segment is
-    /// full. It does not use its last spare for that.
+    /// full. There are two reasons:
     ///
-    /// The log leaves a damaged segment as soon as possible. It also leaves a segment that was never filled with zeros
-    /// when a filled spare is ready, because durable writes to a filled segment are faster. In that case it first uses
-    /// a part of the segment, because an almost empty segment takes as much disk space as a full segment.
+    /// * The current segment is damaged, and the spare is not the last one.
+    /// * The current segment was never filled with zeros, and a zero-filled spare is ready. Durable writes to a
+    ///   zero-filled segment are faster. The log still uses a part of the current segment first, because an almost
+    ///   empty segment takes as much disk space as a full segment.
     fn should_leave_segment(&self) -> bool {
         let segment = self.segments.back().expect("a log writes to a segment");
         let is_damaged = self.damaged_segments.contains(&segment.live.name.number);
@@ -148,8 +149,8 @@ impl<D: Disk> Log<D> {
             && self.spares.state().borrow().has_filled()
     }
 
-    /// Returns an upper bound on the size of the next batch's witness. The witness may have to describe all earlier
-    /// batches that have no witness yet, but never more batches than can become durable between two witnesses.
+    /// Returns an upper bound on the size of the next batch's witness. It assumes that the witness describes all
+    /// earlier batches that no witness describes yet, and is capped at `LogOptions::witness_bytes_max`.
     fn witness_bytes_max(&self) -> usize {
         let full = self.full.iter();
         let full = full.map(|full| ITEM_HEADER_BYTES + full.batch.directory_bytes());
@@ -206,6 +207,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
+    /// Completes a batch with its header and witness, and submits it to the disk. If `is_full` is set, the batch was
+    /// closed earlier, and is padded to the length that was assumed then.
     pub(super) fn write(&mut self, pending: PendingBatch, kind: WriteKind, is_full: bool) {
         let witness = self.commit.take_witness();
         let context = SealContext {

@@ -1,9 +1,11 @@
-//! Keeps recently written batches in memory, so that entries can be sent to followers and applied without reading the
-//! disk.
+//! Keeps recently written batches (disk writes of the log) in memory, so that entries can be sent to followers and
+//! applied without reading the disk.
 //!
-//! Entries are *lent*: the caller gets slices that share the batch's memory. A batch lists its records in *runs*, and a
-//! run of entries has consecutive indexes of one group and term. An `IndexItem` names the first run of a group's
-//! entries in a batch, and `next_runs` links the following runs.
+//! Entries are *lent*: the caller gets slices that share the batch's memory.
+//!
+//! A batch lists its records in *runs*. A run of entries has consecutive indexes of one group and term. One group can
+//! have several runs in a batch, and they form a linked list: an `IndexItem` names the first run, and `next_runs` gives
+//! the successor of each run.
 //!
 //! When the cache exceeds its limit, the oldest batches are evicted, but only after they are durable. Slices of an
 //! evicted batch stay readable, because they keep its memory block alive.
@@ -160,10 +162,11 @@ impl<'a> BatchLender<'a> {
 /// Entries of one group, which share the memory of the batches that contain them. The records are in index order.
 #[derive(Clone, Debug)]
 pub struct CachedEntries {
-    /// The first piece. It is stored inline to avoid an allocation, because it is nearly always the only piece.
+    /// The first slice of entries. It is stored inline to avoid an allocation, because it is nearly always the only
+    /// slice.
     first: Option<Slice>,
     others: Vec<Slice>,
-    /// The total size of all pieces.
+    /// The total size of the entries, in bytes.
     pub bytes: usize,
     /// The index of the last entry.
     pub last: Index,
@@ -171,6 +174,7 @@ pub struct CachedEntries {
 }
 
 impl CachedEntries {
+    /// Creates an empty result. `before` is the index that precedes the first wanted entry.
     pub(crate) fn new(before: Index, bytes_max: usize) -> Self {
         Self {
             first: None,
@@ -199,7 +203,7 @@ impl CachedEntries {
             .flat_map(|piece| crate::storage::format::record::records(piece))
     }
 
-    /// Returns whether all records of `run` fit within the size limit. As in `take`, the very first record fits
+    /// Returns whether all records of `run` fit within the size limit. If `self` is empty, a run of one record fits
     /// regardless of its size.
     fn has_space_for(&self, run: &Run) -> bool {
         let is_first_and_only = self.bytes == 0 && run.count == 1;

@@ -1,6 +1,9 @@
 //! The state that a shard's log keeps in memory for each group: the identity of the replica, its hard state, and the
 //! addresses of its entries and checkpoints.
 //!
+//! The log is written in *batches*, each of which is one durable write and is numbered by its *sequence*. Batches are
+//! stored in files called *segments*.
+//!
 //! A checkpoint (snapshot) is stored as *chunks*, followed by a *pointer* record that completes it. Once a checkpoint
 //! replaces entries, they can be *released*, so that their segments can be freed.
 
@@ -16,6 +19,7 @@ use margay_types::{GroupId, Index};
 #[derive(Debug)]
 pub(crate) struct NextCheckpoint {
     pub(crate) at: Index,
+    /// The number of checkpoints that the replica has received from outside, rather than taken itself.
     pub(crate) stream_epoch: u64,
     pub(crate) chunks: Vec<RecordAddress>,
     /// The total size of the chunks written so far.
@@ -34,20 +38,24 @@ pub(crate) struct GroupLog {
     /// The number of the run (a sequence of adjacent records in a batch) that contains the group's newest entry.
     /// Meaningful only while that batch is open. [`NO_RUN`] if the next entry must start a new index item.
     pub(crate) last_run: u32,
-    /// The position of the group's newest write in the `waiting` list of batch `write_sequence`.
+    /// The position of the group's element in `PendingBatch::waiting` of batch `write_sequence`. That list holds the
+    /// writes to report when the batch is durable.
     pub(crate) write_slot: u32,
     /// The sequence of the batch whose completion makes the group's newest write durable.
     pub(crate) write_sequence: u64,
-    /// Entries in batches up to this sequence must be read from disk, even if the batch is cached. The index of a
-    /// repaired replica does not know their runs in the cached batches.
+    /// Entries in batches up to this sequence must be read from disk, even if the batch is cached. Set for a repaired
+    /// replica, whose index cannot locate entries within cached batches.
     pub(crate) disk_only_up_to: u64,
+    /// The addresses of the group's entries.
     pub(crate) tail: TailIndex,
     pub(crate) hard_state: HardState,
     /// The position of the last released entry. Its term is remembered because another member's log may end exactly
     /// there.
     pub(crate) floor: Position,
+    /// The indexes of the configuration entries, in ascending order.
     pub(crate) configurations: Vec<Index>,
     pub(crate) checkpoint: StoredCheckpoint,
+    /// The size of `checkpoint`, in bytes.
     pub(crate) checkpoint_bytes: u64,
     /// The index up to which entries may be released. It is that of the newest checkpoint which a later batch has
     /// confirmed as durable.
@@ -184,7 +192,7 @@ impl GroupLog {
     /// If so, returns the sequence of the group's first batch in that segment, and the segment's number.
     ///
     /// Returns `None` if the segment has an entry after `next()`, because the segment would stay in use. Also returns
-    /// `None` if the newest checkpoint already replaces these entries, because then other members still need them.
+    /// `None` if the newest checkpoint already replaces these entries, because another checkpoint would not help.
     pub(crate) fn would_free(&self, next: impl FnOnce() -> Index) -> Option<(u64, u32)> {
         let oldest = self.tail.stretches().next()?;
         let there = self.tail.stretches();

@@ -5,8 +5,9 @@
 //!   pages    ■ ■ □ ■   ■ ■ ■ ■     none         □ ■ □ □        a page has a slot for each of its ids
 //! ```
 //!
-//! The metadata group assigns ids by counting up from 0, so the ids in use are close together. With a thousand groups,
-//! a lookup touches two cache lines. The first is in the list of pages, which is small enough to stay in the CPU cache.
+//! Group ids are assigned by counting up from 0, so the ids in use are close together. A lookup touches two cache
+//! lines: one in the list of pages, and one in the page. With a thousand groups, the list is small enough to stay in
+//! the CPU cache.
 
 use margay_types::GroupId;
 

@@ -114,8 +114,9 @@ const _: () = assert!(size_of::<PackedItem>() == 16);
 /// A sequence of items with consecutive entries of one term in one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stretch {
-    /// The entry index from which `PackedItem::first` counts. `base_sequence` does the same for `PackedItem::sequence`.
+    /// The entry index from which `PackedItem::first` counts.
     base: Index,
+    /// The batch sequence from which `PackedItem::sequence` counts.
     base_sequence: u64,
     /// Index of the last entry.
     pub(crate) last: Index,
@@ -268,8 +269,8 @@ impl RemovedItems {
     }
 }
 
-/// The index of one group's consecutive entries. Entries that a state machine keeps beyond a checkpoint have gaps
-/// between them, so `KeptAddresses` indexes them separately.
+/// The index of one group's consecutive entries. Older entries that a state machine retains as part of its state are
+/// indexed separately, in `KeptAddresses`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 pub(crate) struct TailIndex {
@@ -371,8 +372,8 @@ impl TailIndex {
             .filter(|(_, it)| it.first() <= wanted)
     }
 
-    /// Returns the stretch for entry `wanted` and its position, without checking whether the entry has been released.
-    /// That check would read the stretch's oldest item, which is rarely in the CPU cache.
+    /// Like `stretch_of`, but may also return the stretch if `wanted` has been released from it. Checking that would
+    /// read the stretch's oldest item, which is rarely in the CPU cache.
     fn stretch_for(&self, wanted: Index) -> Option<(usize, &Stretch)> {
         let newest = self.newest.as_ref()?;
         let (at, stretch) = match newest.base <= wanted {

@@ -16,9 +16,9 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Clone, Copy, Debug)]
 pub(in crate::storage) struct GroupUsage {
     pub(in crate::storage) bytes: u64,
-    /// A lower bound on the indexes of the entries. `highest` is an upper bound. Removing entries does not tighten the
-    /// bounds.
+    /// A lower bound on the indexes of the entries. Removing entries does not tighten it.
     pub(in crate::storage) lowest: Index,
+    /// An upper bound on the indexes of the entries. Removing entries does not tighten it.
     pub(in crate::storage) highest: Index,
 }
 
@@ -34,6 +34,7 @@ pub(in crate::storage) struct SegmentUsage {
 #[derive(Debug, Default)]
 struct GroupKeptEntries {
     addresses: KeptAddresses,
+    /// The group's totals, by segment number.
     shares: BTreeMap<u32, GroupUsage>,
 }
 
@@ -176,6 +177,7 @@ impl KeptEntries {
         })
     }
 
+    /// Queues copies that were just appended. `on_covered` switches to their addresses.
     pub(in crate::storage) fn expect_relocation(&mut self, relocation: PendingRelocation) {
         self.relocations.push_back(relocation);
     }
@@ -191,8 +193,10 @@ impl KeptEntries {
             .map(|relocation| relocation.sequence)
     }
 
-    /// Switches to the addresses of the copies in the batches up to `covered`. A copy from a local segment is ignored
-    /// if its entry is no longer in that segment, so that an entry which was swept in the meantime does not come back.
+    /// Switches to the addresses of the copies in the batches up to `covered`.
+    ///
+    /// A copy with a `source` segment is ignored if its entry is no longer registered in that segment. Otherwise an
+    /// entry that was swept in the meantime would come back.
     pub(in crate::storage) fn on_covered(&mut self, covered: u64, ledger: &mut SegmentLedger) {
         while let Some(relocation) = self.relocations.pop_front_if(|it| it.sequence <= covered) {
             for address in relocation.addresses {

@@ -12,8 +12,10 @@ use std::collections::VecDeque;
 /// The maximum number of addresses in one page.
 const PAGE_ADDRESSES_MAX: usize = 512;
 
-/// Identifies an entry of a group by its index and checksum. Index and term would not be unique, because a group may
-/// use the same terms again after a forced recovery (in which an operator lets it continue without its quorum).
+/// Identifies an entry of a group by its index and checksum.
+///
+/// Index and term would not be unique. An operator can force a group to continue without its quorum, and the group may
+/// then use the same terms again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryId {
     /// Index of the entry.

@@ -1,12 +1,15 @@
-//! Counts the uses of every segment, so that the log knows which segments it may free.
+//! Counts the uses of every segment (log file), so that the log knows which segments it may free.
 //!
-//! A record that replaces older records could still be lost. The uses of the older records therefore end only when the
-//! batch with the replacement is *covered*: a later durable batch confirms that it is durable. The ledger queues these
-//! changes.
+//! A record that replaces older records could still be lost. So the uses of the older records end only when the batch
+//! (disk write) with the replacement is *covered*, which means that a later durable batch confirms it as durable. The
+//! ledger queues these changes until then.
 //!
-//! A group's entries of one term in one segment count as one use for entries. Each record of a checkpoint counts as one
-//! use for checkpoints. The two kinds are counted separately because they end in different ways. Entries are freed when
-//! a checkpoint replaces them. A checkpoint is freed by writing a newer checkpoint, at a cost proportional to its size.
+//! There are three kinds of uses, which are counted separately because they end in different ways:
+//!
+//! * A group's entries of one term in one segment are one use. It can end once a checkpoint replaces the entries.
+//! * Each record of a checkpoint is one use. Ending it takes a newer checkpoint, at a cost proportional to its size.
+//! * The entries in a segment that state machines retain as part of their state are together one use. It ends when they
+//!   have been garbage-collected or copied elsewhere.
 
 use margay_types::{GroupId, Index};
 use std::collections::{BTreeMap, VecDeque};
@@ -120,12 +123,14 @@ impl SegmentLedger {
         self.pointers.retain(|(_, of, _)| *of != group);
     }
 
+    /// Removes and returns the oldest queued checkpoint, if the sequence of its batch is at most `covered`.
     pub(in crate::storage) fn take_pointer(&mut self, covered: u64) -> Option<(GroupId, Index)> {
         let is_covered = |(sequence, ..): &mut (u64, GroupId, Index)| *sequence <= covered;
         let (_, group, at) = self.pointers.pop_front_if(is_covered)?;
         Some((group, at))
     }
 
+    /// Ends the uses that `retire` queued for the batches up to `covered`.
     pub(in crate::storage) fn drop_retired(&mut self, covered: u64) {
         let is_covered = |(sequence, ..): &mut (u64, UseKind, Vec<u32>)| *sequence <= covered;
         while let Some((_, what, segments)) = self.retired.pop_front_if(is_covered) {

@@ -60,15 +60,16 @@ use std::path::Path;
 /// A summary of the recovery for the operator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Number of batches that are part of the log.
+    /// The number of batches that are part of the log. A range of consecutive lost batches may count as one.
     pub batch_count: usize,
     /// The number of batches that were cut off the end of the log. They were never acknowledged.
     pub cut_count: usize,
-    /// Number of damaged batches.
+    /// The number of damaged or lost batches. A range of consecutive lost batches may count as one.
     pub damaged_count: usize,
-    /// The number of damaged batches whose lost records could not be identified. If a replica should be in this log but
-    /// is not found, its `created` record may have been in such a batch. That replica is lost, and must not be created
-    /// again.
+    /// The number of damaged batches, or ranges of batches, whose lost records could not be identified.
+    ///
+    /// If a replica should be in this log but is not found, the record of its creation may have been in such a batch.
+    /// That replica is lost, and must not be created again.
     pub unidentified_count: usize,
     /// The sequence number of the restart batch, the first batch that this run of the process wrote.
     pub restart_sequence: u64,

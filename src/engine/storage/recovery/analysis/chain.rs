@@ -113,7 +113,7 @@ pub(crate) const IN_FLIGHT_WINDOW: u64 = WITNESSED_BATCHES_MAX as u64;
 pub(crate) enum Link {
     /// The batch was found. Some of its records may be damaged.
     Kept(FoundBatch),
-    /// One or more consecutive batches that were durable, but cannot be read.
+    /// One or more consecutive batches that were durable, but whose header or directory cannot be read.
     Lost {
         /// The sequence of the first lost batch.
         first: u64,
@@ -176,8 +176,8 @@ pub struct Chain {
     pub(crate) epoch_max: u64,
 }
 
-/// Builds the chain from all batches that were found in the `live` segments. The chain starts at sequence `first` if no
-/// segment or batch shows where it starts.
+/// Builds the chain from all batches that were found. `live` holds the segments that the manifest lists. The chain
+/// starts at sequence `first` if no segment or batch shows where it starts.
 pub(crate) fn follow(found: Vec<FoundBatch>, live: &[ScannedSegment], first: u64) -> Chain {
     ChainWalk::new(found, live, first).run()
 }
@@ -191,12 +191,17 @@ struct WitnessedBatch {
 
 /// The walk along the batches, from the oldest to the end of the log.
 struct ChainWalk<'a> {
+    /// The batches that are not in the chain yet, by sequence. Different epochs may have used the same sequence.
     batches: BTreeMap<u64, Vec<FoundBatch>>,
+    /// The witnesses' descriptions, by the sequence of the described batch.
     witnessed: BTreeMap<u64, Vec<WitnessedBatch>>,
+    /// For each epoch, the lowest sequence among the batches found.
     epoch_starts: BTreeMap<u64, u64>,
+    /// The segments that the manifest lists.
     live: &'a [ScannedSegment],
     links: Vec<Link>,
     tail: ChainTail,
+    /// The epoch that the walk has reached.
     epoch: u64,
     epoch_max: u64,
 }
@@ -380,9 +385,11 @@ impl<'a> ChainWalk<'a> {
             .map(|witnessed| &witnessed.item)
     }
 
-    /// Returns the sequence and the previous hash at which the log continues, if batch `sequence` is absent because its
-    /// segment was freed. That requires that a full segment in the manifest ends directly before `sequence`, and that
-    /// no other listed segment could have held the absent batches.
+    /// Checks whether batch `sequence` is absent because its segment was freed. If so, returns the sequence at which
+    /// the log continues, and the hash that this next batch chains to.
+    ///
+    /// A segment counts as freed only if a full segment in the manifest ends directly before `sequence`, and no other
+    /// listed segment could have held the absent batches.
     fn next_after_freed_segments(&self, sequence: u64) -> Option<(u64, Option<HeaderHash>)> {
         let is_behind_full = self.full().any(|full| full.last_sequence + 1 == sequence);
         let is_listed = self
@@ -395,7 +402,7 @@ impl<'a> ChainWalk<'a> {
         let behind = starts().filter(|(first, _)| *first > sequence);
         let next = behind.min_by_key(|(first, _)| *first)?;
         // The manifest marks segments as full in the order in which they were used. So if the next segment is marked,
-        // an unmarked suspect segment was used later or never, and cannot have held the absent batches.
+        // an unmarked segment with unknown contents was used later or never, and cannot have held the absent batches.
         let is_next_listed = self.full().any(|full| full.first_sequence == next.0);
         if !is_next_listed && self.live.iter().any(ScannedSegment::is_suspect) {
             return None;

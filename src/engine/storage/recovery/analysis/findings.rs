@@ -24,13 +24,14 @@ use std::path::Path;
 /// The result of analysing a log: its segments and batches, and the state and verdict of each replica.
 #[derive(Debug)]
 pub struct Findings {
-    /// The segments that the manifest lists, in its order.
+    /// The segments that the log's manifest (its list of segments) names, in that order.
     pub live: Vec<ScannedSegment>,
     /// The batches that belong to the log. Their records have been moved to `groups`.
     pub chain: Chain,
-    /// The sequences of the damaged batches whose lost records could not be identified.
+    /// The sequences of the damaged batches whose lost records could not be identified. A range of lost batches appears
+    /// as its last sequence. If the end of the log may be missing, the sequence after that end is included too.
     pub unidentified: Vec<u64>,
-    /// Number of damaged batches.
+    /// The number of damaged batches. A range of consecutive lost batches may count as one.
     pub(crate) damaged_count: usize,
     /// The numbers of the segments that contain records which cancel older records, such as truncations.
     pub(crate) cancelling_segments: BTreeSet<u32>,

@@ -1,8 +1,11 @@
 //! Tracks the entries of one group while recovery replays the records of the log.
 //!
-//! For a readable (*good*) entry, this file stores the location on disk, in the same `TailIndex` that the running log
-//! uses. For an unreadable (*faulty*) entry, it stores only that the entry exists. An `IndexItem` locates consecutive
-//! entries that one *batch* (one durable write of the log) contains.
+//! An entry is *good* if it can be read, and *faulty* otherwise. For a good entry, `FoundEntries` stores the location
+//! on disk, in the same `TailIndex` that the running log uses. For a faulty entry, it stores what is known about it,
+//! but no location.
+//!
+//! A `TailIndex` consists of *items*. Each locates consecutive entries within one *batch* (one durable write of the
+//! log).
 //!
 //! In an intact log, each entry either follows the previous entry or comes after a truncation. In a damaged log, any
 //! entry may replace any other. That case is supported too, but is slower.
@@ -72,8 +75,10 @@ pub(crate) struct FoundEntries {
 }
 
 impl FoundEntries {
-    /// Stores the entries of `item`, replacing earlier entries with the same indexes. `gap` says whether the records
-    /// between two entries of the batch are readable, so that one item may span them.
+    /// Stores the entries of `item`, replacing earlier entries with the same indexes.
+    ///
+    /// `gap` says whether the records between the previous item and `item` are readable. If they are not, the two items
+    /// are merged only if they are adjacent on disk.
     pub(crate) fn store(&mut self, item: &IndexItem, gap: GapCondition) {
         if self.last().is_some_and(|last| last.index >= item.first) {
             self.cut_out(item.first, item.last);
@@ -112,8 +117,8 @@ impl FoundEntries {
         self.can_extend_last = false;
     }
 
-    /// Removes each entry up to index `to` for whose batch `is_dead` returns true. `is_dead` gets the batch's sequence
-    /// number.
+    /// Removes each entry up to index `to` for which `is_dead` returns true. `is_dead` gets the sequence number of the
+    /// entry's batch.
     pub(crate) fn remove_dead(&mut self, to: Index, is_dead: impl Fn(u64) -> bool) {
         let items: Vec<IndexItem> = self.index.all().collect();
         self.index = TailIndex::default();
@@ -197,7 +202,7 @@ impl FoundEntries {
         self.index.all()
     }
 
-    /// Returns the index of the good entries, and discards the faulty entries.
+    /// Returns the locations of the good entries, and discards the faulty entries.
     pub(crate) fn into_index(self) -> TailIndex {
         self.index
     }

@@ -98,8 +98,9 @@ pub(crate) async fn scan_segments<D: Disk>(
     Ok(scanned)
 }
 
-/// Returns whether the batch belongs to the current use of its segment, which began at the sequence and epoch in the
-/// segment's header. The file may also contain leftovers of an earlier use that had the same generation number.
+/// Returns whether the batch belongs to the current use of its segment. Segment files are reused without being erased,
+/// so a file may also contain batches of an earlier use, even with the same generation number. The current use began at
+/// the sequence and the epoch (the process run) in the segment's header.
 fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
     header.is_none_or(|header| {
         batch.header.sequence >= header.first_sequence
@@ -107,9 +108,11 @@ fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
     })
 }
 
-/// Marks the first batch of a segment as damaged if the segment's header does not match it. The two are written
-/// together, so either that write was torn, or the header was damaged later. `chain` distinguishes the two cases by
-/// whether the batch is known to have been durable.
+/// Marks the first batch of a segment as damaged if the segment's header does not match it, unless the manifest lists
+/// the segment as full.
+///
+/// Header and batch are written together, so either that write was torn, or the header was damaged later. `chain`
+/// distinguishes the two cases by whether the batch is known to have been durable.
 fn validate_first_batch(
     first: &mut FoundBatch,
     entry: &SegmentEntry,
@@ -145,7 +148,7 @@ pub(crate) struct CollectedFacts {
     pub(crate) facts: FactMerger,
     /// The sequences of the batches with unidentified losses.
     pub(crate) unidentified: Vec<u64>,
-    /// Number of batches that are damaged or lost.
+    /// The number of batches that are damaged or lost. A range of consecutive lost batches may count as one.
     pub(crate) damaged_count: usize,
     /// The numbers of the segments that contain records which cancel older records, such as truncations.
     pub(crate) cancelling_segments: BTreeSet<u32>,

@@ -28,6 +28,7 @@ use margay_types::{GroupId, Index, Term};
 pub struct LogDamage {
     /// The group of the replica.
     pub group: GroupId,
+    /// The state that recovery has computed from the replica's surviving records.
     pub(crate) merged: MergedGroup,
     /// The sequence numbers of the damaged batches (durable writes) whose lost records could not be identified.
     pub(crate) unidentified: Vec<u64>,
@@ -135,8 +136,8 @@ impl LogDamage {
         }
         self.merged.losses.clear();
         self.unidentified.clear();
-        // The replica may have forgotten votes or entries. `Split` excludes it from all quorums, even if the forced
-        // recovery that accepts these losses is interrupted.
+        // The replica may have forgotten votes or entries, so `Standing::Split` excludes it from quorums. That stays
+        // safe even if the operator's forced recovery, which accepts these losses, is interrupted.
         self.merged.hard_state.standing = Standing::Split;
     }
 

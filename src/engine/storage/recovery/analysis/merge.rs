@@ -9,23 +9,23 @@
 //!
 //! * An entry replaces any earlier entry with the same index.
 //! * A truncation removes all entries from its index on.
-//! * Of the hard states, those with the greatest term count. They supply the vote, and the last of them supplies the
-//!   replica's standing (whether it may vote). Two different votes in one term are corruption.
-//! * A *pointer* completes a checkpoint (a snapshot). The last pointer with the greatest stream epoch and index wins.
-//!   The *stream epoch* counts the checkpoints that were received from other members. The pointer of a received
-//!   checkpoint also removes the older entries.
+//! * The hard states with the greatest term supply the vote. The last of them also supplies `standing` and `copied_to`.
+//!   Two different votes in one term are corruption.
+//! * A *pointer* completes a checkpoint (a snapshot). Pointers are ranked first by *stream epoch*, the number of
+//!   checkpoints received from other members so far, and then by index. The last pointer of the highest rank wins. The
+//!   pointer of a received checkpoint also removes the older entries.
 //! * The removal of a replica discards everything that came before it.
-//! * An entry that the state machine may keep as part of its state, or a copy of such an entry, records the location of
-//!   that entry, even if it is truncated later. The last location wins.
+//! * A state machine may keep some entries as part of its state. The location of such an entry is remembered even if
+//!   the entry is truncated later. A later copy of the entry replaces that location.
 //! * *Recollections* replace earlier recollections. They record the commit progress of the replica, and the terms and
 //!   entries that the other members have acknowledged.
 //! * An `Accepted` record, written on an operator's decision, clears all earlier losses.
 //! * A *head record* periodically repeats a replica's identity, hard state, last entry and checkpoint index. A mismatch
 //!   with the replayed state reveals a loss.
 //!
-//! Damaged records are replayed too. An unreadable entry occupies its index as a *faulty* entry, until a later
-//! truncation or entry replaces it. If it is unknown which records a damaged batch contained, any group may be
-//! affected, unless a later head record shows that the group lost nothing.
+//! Damaged records are replayed too. An unreadable entry occupies its index until a later truncation or entry replaces
+//! it. If it is unknown which records a damaged batch contained, any group may be affected, unless a later head record
+//! shows that the group lost nothing.
 
 use crate::storage::contents::{RecordAddress, ReplicaIdentity};
 use crate::storage::format::directory::RunClass;
@@ -65,9 +65,11 @@ pub(crate) enum Loss {
     HardState,
     /// Two different votes were found in this term.
     TwoVotes(Term),
-    /// A record that truncated the log from this index on is damaged.
+    /// A record that truncated the log from this index on is damaged, or a head record shows that such a record is
+    /// missing.
     Truncation(Index),
-    /// Another kind of record with this index is damaged, typically a chunk or the pointer of a checkpoint.
+    /// A damaged record that is not an entry, a hard state or a truncation had this index in its header. Typically it
+    /// was a chunk or the pointer of a checkpoint.
     Other(Index),
     /// A head record names this position as the last entry, but the replayed log does not end there.
     Head(Position),
@@ -85,7 +87,9 @@ pub(crate) struct MergedGroup {
     pub(crate) hard_state: HardState,
     pub(crate) recollections: Vec<u8>,
     pub(crate) entries: FoundEntries,
+    /// The locations of the entries that the state machine may keep as part of its state.
     pub(crate) kept: KeptAddresses,
+    /// The payloads of the configuration entries, by index.
     pub(crate) configurations: BTreeMap<Index, Vec<u8>>,
     pub(crate) checkpoint: Option<FoundCheckpoint>,
     pub(crate) losses: Vec<(Origin, Loss)>,
@@ -94,6 +98,7 @@ pub(crate) struct MergedGroup {
     /// The sequence of the last batch with an `Accepted` record, by which an operator accepted the replica's losses.
     pub(crate) accepted_sequence: u64,
     pub(crate) identity: Option<ReplicaIdentity>,
+    /// The locations of the checkpoint chunks seen so far, by stream epoch, checkpoint index and chunk number.
     pub(crate) chunks: BTreeMap<(u64, Index, u32), FoundAddress>,
 }
 
@@ -103,6 +108,7 @@ pub(crate) struct FactMerger {
     /// Facts that are not merged yet, in any order.
     pending: Vec<(GroupId, Origin, Fact)>,
     merged: BTreeMap<GroupId, MergedGroup>,
+    /// The origin of the last merged fact.
     latest: Origin,
 }
 

@@ -131,8 +131,10 @@ pub struct RecoveredGroup {
     pub term_runs: Vec<TermRun>,
     /// Position of the last entry, or the floor if there is none after it.
     pub last: Position,
-    /// The indexes and payloads of the membership changes after the floor. The newest change at or below the floor
-    /// comes first, if it was found and the log has no unidentified loss that counts for this replica.
+    /// The indexes and payloads of the membership changes after the floor, in order.
+    ///
+    /// They are preceded by the newest change at or below the floor, if that was found. It is omitted if the log has
+    /// lost records of unknown groups, unless an operator has accepted that loss for this replica.
     pub configurations: Vec<(Index, Vec<u8>)>,
     /// The newest checkpoint, or `None` if the replica starts from its `created` record.
     pub checkpoint: Option<FoundCheckpoint>,
@@ -275,9 +277,11 @@ fn term_runs(spans: &[EntrySpan], floor: Index) -> Vec<TermRun> {
     runs
 }
 
-/// Drops the entries up to the checkpoint that were not written after the last unidentified loss. The lost records may
-/// have replaced them, and the checkpoint makes them unnecessary. Entries after the checkpoint must instead be
-/// confirmed by a later head record, or `find_damage` reports the replica as damaged.
+/// Drops the entries that are at or below the checkpoint, and were written before or in the last batch with an
+/// unidentified loss. The lost records may have replaced them, and the checkpoint makes them unnecessary.
+///
+/// Entries after the checkpoint must instead be confirmed by a later head record, or `find_damage` reports the replica
+/// as damaged.
 fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentified: &[u64]) {
     if let Some(latest) = unidentified.iter().max() {
         let is_uncertain = |sequence| sequence <= *latest;
@@ -309,18 +313,18 @@ fn first_contiguous_index(spans: &[EntrySpan], checkpoint: Index, last: Index) -
     first_contiguous_index
 }
 
-/// Returns the floor, and the first index that stays readable. `first_contiguous_index` is the first of the contiguous
-/// entries, and `released` is the floor that the checkpoint's pointer records.
+/// Returns the floor, and the first index that stays readable. `released` is the floor that the checkpoint's pointer
+/// records.
 ///
-/// The term at the floor must be known, because another member's log may end exactly there. The first matching row
-/// applies:
+/// The term at the floor must be known, because another member's log may end exactly there. In this table, `first`
+/// stands for `first_contiguous_index`, and the first matching row applies:
 ///
 /// ```text
-///   `first_contiguous_index` is                  floor        its term is known from   first readable index
-///   the group's first entry      zero         -                        lowest
-///   directly after `released`    released     the pointer              lowest
+///   first is                     floor        its term is known from   first readable index
+///   the group's first entry      zero         -                        first
+///   directly after released      released     the pointer              first
 ///   at or after the checkpoint   checkpoint   the pointer              checkpoint + 1
-///   anywhere else                lowest       the entry itself         lowest
+///   anywhere else                first        the entry itself         first
 /// ```
 fn floor(
     spans: &[EntrySpan],
@@ -396,9 +400,11 @@ fn find_damage(
         .or_else(|| damaged_entries(&above, checkpoint, last))
 }
 
-/// Looks for two successive entries with different terms, between which an unidentified loss occurred, and returns
-/// their index range. The lost records may have truncated and replaced the earlier entry. That is impossible if the
-/// terms are equal, because terms never decrease along a log.
+/// Looks for two successive entries that have different terms, and between whose writes an unidentified loss occurred.
+/// Returns their index range. `above` holds the entries after the checkpoint.
+///
+/// The lost records may have truncated and replaced the earlier entry. That is impossible if the terms are equal,
+/// because terms never decrease along a log.
 fn possibly_replaced(above: &[EntrySpan], unidentified: &[u64]) -> Option<RangeInclusive<Index>> {
     let mut pairs = above.iter().zip(above.iter().skip(1));
     let uncertain = pairs.find(|(span, next)| {

@@ -1,12 +1,14 @@
 //! Lists the damaged locations in a log, so that an operator can find them on the disk.
 //!
 //! Recovery reports which data each *group* has lost. This module reports where the damage is: in which *segment*
-//! (file) and which *batch* (disk write). A batch consists of a header, records, a *directory* that lists the
-//! records, and possibly a *witness* that describes earlier batches.
+//! (file) and which *batch* (disk write). A batch consists of a header, records, a *directory* that lists the records,
+//! and possibly a *witness* that describes earlier batches.
 //!
-//! A flaw need not harm any group. For example, a damaged witness may describe only intact batches, and entries that a
-//! checkpoint has replaced are no longer needed. Data that was never acknowledged is not a flaw, such as a torn batch
-//! at the end of the log, or the torn first write of a segment.
+//! Some flaws are harmless, such as damage to a witness whose batches are intact, or to entries that a checkpoint has
+//! replaced.
+//!
+//! Torn data that was never acknowledged is not listed. Examples are a torn batch at the end of the log, and the torn
+//! first write of a segment.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::format::names::SegmentName;
@@ -27,7 +29,7 @@ pub enum FlawKind {
     SegmentUnreadable,
     /// The header of a segment that holds batches is damaged.
     SegmentHeader,
-    /// A whole batch is lost, and no later batch describes its contents.
+    /// One or more consecutive batches are lost, and no later batch describes their contents.
     BatchGone,
     /// The header of a batch is damaged, but a later batch's witness describes its records.
     BatchHeader,
@@ -44,7 +46,8 @@ pub enum FlawKind {
 pub struct Flaw {
     /// The part of the log that is damaged.
     pub kind: FlawKind,
-    /// The sequence number of the damaged batch. `None` if the flaw concerns a segment as a whole, or its header.
+    /// The sequence number of the damaged batch. For `FlawKind::BatchGone`, that of the last lost batch. `None` if the
+    /// flaw concerns a segment as a whole, or its header.
     pub sequence: Option<u64>,
     /// The segment and the offset of the damage. `None` if the location of a lost batch is unknown.
     pub at: Option<(SegmentName, u32)>,

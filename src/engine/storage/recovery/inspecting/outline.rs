@@ -43,10 +43,11 @@ pub enum BatchOutcome {
     Cut,
 }
 
-/// The location of one batch (one write of the log), and how recovery treats it.
+/// The location of one batch (one write of the log), and how recovery treats it. A single value may also stand for
+/// several consecutive lost batches whose locations are unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchOutline {
-    /// The sequence number of the batch.
+    /// The sequence number of the batch. For several lost batches, that of the last.
     pub sequence: u64,
     /// How recovery treats the batch.
     pub outcome: BatchOutcome,
@@ -59,7 +60,7 @@ pub struct BatchOutline {
 /// The batches and segments of a log, without its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outline {
-    /// The segments that the manifest lists, in its order.
+    /// The segments that the log's manifest (its list of segments) names, in that order.
     pub live: Vec<ScannedSegment>,
     /// The batches in the order of the log, followed by those that are cut off.
     pub batches: Vec<BatchOutline>,

@@ -2,7 +2,7 @@
 //! the checkpoint.
 //!
 //! Each chunk has its own checksum. The pointer has a hash over all chunks, which also detects an intact chunk that is
-//! misplaced. A starting node makes the same check when it reads a checkpoint.
+//! misplaced. The running log makes the same check in `ChunkReader`.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::device::disk::Disk;
@@ -35,8 +35,8 @@ pub async fn read<D: Disk>(
     is_same.then_some(chunks)
 }
 
-/// Returns the smallest extent that contains a record and is aligned to `WRITE_UNIT_BYTES`, and the record's offset in
-/// that extent.
+/// Returns the smallest range of the log file that contains the record at `address` and is aligned to
+/// `WRITE_UNIT_BYTES`. Also returns the record's offset in that range.
 fn units_around(address: &FoundAddress) -> (Extent, usize) {
     let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
     let skip = address.offset % unit;

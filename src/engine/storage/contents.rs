@@ -1,4 +1,4 @@
-//! Describes what recovery found on disk: everything that a [`super::log::Log`] needs to continue after a restart.
+//! Describes what recovery found on disk, so that a [`super::log::Log`] can continue after a restart.
 //!
 //! A shard has one log for all its Raft groups. The log is a series of *batches*, each written by one durable write and
 //! numbered by its *sequence*. The batches are stored in files of a fixed size, the *segments*. A segment's file can be
@@ -120,8 +120,8 @@ pub struct GroupContents {
     pub checkpoint: StoredCheckpoint,
     /// The locations of the consecutive entries that end at `last`.
     pub(crate) tail: TailIndex,
-    /// The locations of all entries that the state machine may keep as part of its state. Such *kept entries* can
-    /// outlive the checkpoint that covers them.
+    /// The locations of the entries that the state machine may retain as part of its state. The log keeps such entries
+    /// even after a checkpoint has included them.
     pub(crate) kept: KeptAddresses,
 }
 
@@ -136,14 +136,14 @@ pub struct LogContents<D: Disk> {
     pub segment_bytes: u64,
     /// The files of the log's manifest, which lists the segments.
     pub manifest: ManifestFiles<D>,
-    /// The recovery epoch for the batches of this process run. It is greater than the epoch of every batch that
-    /// recovery found.
+    /// The number that marks the batches of this process run. It is greater than the epoch of every batch that recovery
+    /// found.
     pub recovery_epoch: u64,
     /// The description of the restart batch, for the next *witness*. A witness is a record by which a later batch
     /// confirms that earlier batches became durable.
     pub restart: WitnessItem,
-    /// The sequence of the last *covered* batch, which means that a later durable batch names it as durable. The
-    /// restart batch covers all batches before it.
+    /// The sequence of the last batch that a later durable batch confirms as durable. The restart batch confirms all
+    /// batches before it.
     pub covered_sequence: u64,
     /// The segments that hold batches, oldest first. The restart batch is the last batch of the last segment.
     pub segments: Vec<LiveSegment<D::File>>,

@@ -1,8 +1,7 @@
-//! Defines the errors of storage. Each variant says what the caller can conclude, and what the remedy is.
+//! Defines the errors of storage.
 //!
-//! The errors locate a problem in the log. A log is a series of *batches*, each written by one durable write and
-//! numbered by its *sequence*. The batches contain records, and are stored in numbered files, the *segments*. A
-//! *manifest* is a small metadata file that is stored in two copies.
+//! Most errors locate a problem in the log. A log is a series of *batches*, each written by one durable write and
+//! numbered by its *sequence*. The batches contain records, and are stored in numbered files, the *segments*.
 
 use crate::storage::format::manifest_header::ManifestError;
 use crate::storage::format::record::RecordError;
@@ -41,13 +40,14 @@ pub enum StorageError {
         /// The error from the device.
         cause: Arc<io::Error>,
     },
-    /// There is no buffer or no spare segment left for a write that cannot be postponed. The caller should have checked
-    /// with [`super::log::Log::make_space`] first. The shard stops without acknowledging the write. Free disk space and
-    /// restart.
+    /// There is no buffer or no preallocated segment left for a write that cannot be postponed. The caller should have
+    /// checked with [`super::log::Log::make_space`] first. The shard stops without acknowledging the write. Free disk
+    /// space and restart.
     #[error("no space left for a write that cannot be postponed")]
     OutOfSpace,
-    /// A manifest cannot be used, and was left unchanged. If a newer version of Margay wrote it, run that version. If
-    /// both copies are damaged, keep the directory and leave the node down.
+    /// A manifest (a metadata file that is stored in two copies) cannot be used, and was left unchanged. If a newer
+    /// version of Margay wrote it, run that version. If both copies are damaged, keep the directory and leave the node
+    /// down.
     #[error("manifest of {}: {cause}", directory.display())]
     Manifest {
         /// The directory of the copies.

@@ -77,8 +77,10 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Runs the periodic tasks of the groups that have a task due, and of the groups that keep the log from freeing a
-    /// segment file. If only a tombstone (the record of a removed replica) holds the segment, the tombstone is written
-    /// again at the end of the log.
+    /// segment file.
+    ///
+    /// A removed replica can hold a segment too, through its tombstone (the record of the removal). Such a tombstone is
+    /// written again at the end of the log.
     fn visit_groups(&mut self) {
         let holders = checkpoint::mark_segment_holders(
             &mut self.groups,

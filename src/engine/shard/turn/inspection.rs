@@ -17,12 +17,12 @@ pub struct ReplicaView<'a> {
     pub group: GroupId,
     /// The value that distinguishes the group from other groups that have had the same id.
     pub stamp: Stamp,
-    /// The number of the replica's history. A forced recovery of the group begins a new history.
+    /// The number of the replica's history. A new history begins when an operator forces the group to continue without
+    /// its quorum.
     pub history: u32,
     /// The Raft state of the replica: its terms, indexes and role.
     pub replica: &'a Replica,
-    /// The runner of the state machine. It has the state, the sessions, and the effect chain (a hash of the results of
-    /// all applied entries).
+    /// The runner of the state machine, which has its state and its sessions.
     pub host: &'a Host,
     /// The reason why the state machine stopped applying entries, or `None` if it has not stopped.
     pub stopped: Option<&'a Stopped>,
@@ -30,8 +30,7 @@ pub struct ReplicaView<'a> {
     pub waiters_count: usize,
     /// The number of times that the replica has received the state of another replica.
     pub refills: u64,
-    /// Whether the replica has sent its state to another member before enough voters had confirmed that state, and
-    /// still awaits their confirmation.
+    /// Whether the replica is waiting for enough voters to confirm a state that it has already sent to another member.
     pub awaits_witness: bool,
 }
 
@@ -61,8 +60,8 @@ impl<S: Environment> Shard<S> {
         self.repairs.damaged().iter().map(|damaged| damaged.group)
     }
 
-    /// Returns whether this shard may repair its replicas. That requires rules (a cluster version) under which all
-    /// nodes support repairs.
+    /// Returns whether the cluster version and the format of the data directory both allow this shard to repair its
+    /// replicas.
     pub fn can_repair(&self) -> bool {
         self.context.format.knows(Rules::HEALING) && self.context.versions.rules() >= Rules::HEALING
     }

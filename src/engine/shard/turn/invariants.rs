@@ -40,8 +40,8 @@ impl<S: Environment> Shard<S> {
             .check_invariants(self.manifest.durable_timeout());
     }
 
-    /// Asserts that every session that is attached to a connection is still open, unless its state machine has stopped.
-    /// Ending a session must remove its attachments.
+    /// Asserts that each session attached to a connection is still open. Groups whose state machines have stopped are
+    /// exempt.
     fn check_attachments(&self) {
         for (id, session) in self.context.attachments.sessions() {
             let host = self.groups.get(&id).map(|group| &group.machine.host);

@@ -39,7 +39,7 @@ const PING_TIMEOUT_TICKS: u64 = 20;
 /// The minimum time between two copies of the map. Building a copy takes work for every group of the cluster.
 const MAP_COPY_TICKS: u64 = 5 * HOUSEKEEPING_TICKS;
 
-/// The state with which a sibling answers in place of shard 0, and with which shard 0 tracks the siblings' copies.
+/// The state of the fallback. Shard 0 uses `versions`, and the siblings use the other fields.
 #[derive(Debug, Default)]
 pub(crate) struct MapFallback {
     /// On shard 0: the version of each sibling's copy. A sibling has no entry while a new copy is in flight to it.
@@ -47,6 +47,7 @@ pub(crate) struct MapFallback {
     copy: Option<Arc<ClusterMap>>,
     /// The tick at which the unanswered ping was sent, if there is such a ping.
     ping_tick: Option<u64>,
+    /// The frames that wait for shard 0 to answer the ping, with their requesters.
     held: Vec<(Requester, Vec<u8>)>,
     /// The total size of the held frames. It still includes the frames that were dropped because their connections
     /// closed.
@@ -68,7 +69,8 @@ impl MapFallback {
         self.held.retain(|(to, _)| to.connection != connection);
     }
 
-    /// Queues a formerly held request for the map, which has passed the access checks, for `answer_from`.
+    /// Queues a request for the map, to be answered by `answer_from`. The request was held before, and has since passed
+    /// the access checks.
     pub(crate) fn on_map(&mut self, to: Requester, fields: MapFields) {
         self.due.entry(fields).or_default().push(to);
     }
@@ -107,8 +109,10 @@ impl MapFallback {
         std::mem::take(&mut self.held)
     }
 
-    /// Holds a frame that is about to be forwarded to shard 0, if this shard could answer it, and makes sure that a
-    /// ping is in flight. Returns whether the frame is held.
+    /// Holds a request for the map or for the node's identity, and makes sure that a ping to shard 0 is in flight.
+    ///
+    /// Returns `false` if the caller must forward the frame instead. That is the case for other kinds of frames, if
+    /// this shard has no copy of the map, or if `HELD_BYTES_MAX` would be exceeded.
     pub(crate) fn hold_for_first<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -59,9 +59,12 @@ pub struct Shard<S: Environment> {
 
     // Components of the `control` layer, which manages the node and the cluster
     pub(crate) manifest: Manifest<S::Disk>,
+    /// Handles the requests that form a new cluster.
     pub(crate) founding: Founding,
     pub(crate) nodes: NodeTableCopy<S::Disk>,
+    /// Tracks this node's removal from the cluster.
     pub(crate) leaving: Departure,
+    /// Drives the changes to the membership of groups.
     pub(crate) changes: Changes,
     pub(crate) audit: Audit,
     pub(crate) timeouts: Timeouts,
@@ -73,14 +76,18 @@ pub struct Shard<S: Environment> {
     pub(crate) membership: Membership,
     pub(crate) tombstones: Tombstones,
     pub(crate) repairs: Repairs,
+    /// Decodes checkpoints into state machines in the background.
     pub(crate) builds: checkpoint::MachineBuilds,
     pub(crate) repacking: Repacker,
     pub(crate) health: Health,
+    /// Detects two processes that claim to be the same node.
     pub(crate) twins: Twins,
+    /// Spreads the leaders of the groups over the nodes.
     pub(crate) balancer: Balancer,
     pub(crate) space: SpaceStatus,
     pub(crate) operators: OperatorConnections,
     pub(crate) access: Access,
+    /// The state for forwarding requests between the shards of this node.
     pub(crate) siblings: Siblings,
     pub(crate) map_fallback: MapFallback,
     pub(crate) turns: u64,
@@ -141,8 +148,8 @@ impl<S: Environment> Shard<S> {
             requests: 0,
             pending_ticks: 0,
 
-            // Makes the first turn read the versions from group 0 and resume unfinished creations. The log writes
-            // nothing before that.
+            // Makes the first turn read the cluster's versions from group 0 and resume unfinished creations of
+            // replicas.
             has_system_applied: true,
             stop: StopPhase::Running,
         };
@@ -354,8 +361,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Sends and applies early if many groups are waiting for the end of the turn, while their data is still in the CPU
-    /// caches. Called after inputs that may have given a group work.
+    /// Sends appends and applies entries before the end of the turn, if many groups have such work waiting. Their data
+    /// is then still in the CPU caches. Called after inputs that may have given a group work.
     pub(crate) fn serve_if_many(&mut self) {
         self.has_system_applied |= schedule::serve_if_many(&mut self.groups, &mut self.context);
     }
@@ -379,8 +386,11 @@ impl<S: Environment> Shard<S> {
         self.stop != StopPhase::Running
     }
 
-    /// Returns `Awaited` while the shutdown waits for damaged or deleted log segments to be rewritten, `GivenUp` if it
-    /// has stopped waiting before they were, and `None` otherwise.
+    /// Returns the state of a rewrite of damaged or deleted log segments during a shutdown:
+    ///
+    /// * `Awaited` if the shutdown is waiting for the rewrite.
+    /// * `GivenUp` if that wait has timed out.
+    /// * `None` otherwise.
     pub fn unfinished_rewrite(&self) -> Option<RewriteStatus> {
         self.stop.rewrite()
     }

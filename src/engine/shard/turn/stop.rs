@@ -22,12 +22,12 @@ pub(crate) enum StopPhase {
     },
     Rewriting {
         until_tick: u64,
-        /// The number of bytes that the log had written when it last made progress, and the tick at which that was
-        /// seen.
+        /// The last progress of the log: its total of written bytes, and the tick at which that total was first seen.
         written: (u64, u64),
     },
     HandingOver {
         until_tick: u64,
+        /// Whether the wait for the rewrite timed out.
         has_given_up: bool,
     },
 }

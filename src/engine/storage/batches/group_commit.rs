@@ -9,13 +9,12 @@
 //! ```
 //!
 //! A *witness* is a record that describes earlier batches which have become durable. It lets recovery distinguish a
-//! torn write from a durable batch that was damaged later.
+//! torn write from a durable batch that was damaged later. A batch is *covered* once a witness for it is durable.
 //!
 //! Invariants:
 //! * Writes start in the order of their batches' sequence numbers. They may complete in any order.
 //! * Durable batches form a contiguous prefix. A batch is reported only after all earlier writes have completed.
-//! * A batch is *covered* once a later durable batch records it as durable. Only then may the data that could repair it
-//!   be removed.
+//! * The log may free the data that a batch makes obsolete only once that batch is covered.
 //! * A failed or short write is not retried, and the log writes nothing after it.
 
 use crate::limits::WITNESSED_BATCHES_MAX;
@@ -38,13 +37,15 @@ pub(crate) enum WriteKind {
 #[derive(Debug)]
 struct InFlightWrite {
     kind: WriteKind,
+    /// The description of this batch that a later witness will contain.
     item: WitnessItem,
+    /// The last batch that was durable when this write started. This batch covers all batches up to that one.
     durable_at_submit: u64,
     groups: Vec<(GroupId, WriteId)>,
     is_completed: bool,
 }
 
-/// A batch that is durable, together with all batches before it.
+/// A batch that has become durable. All earlier batches are durable too.
 #[derive(Debug)]
 pub(crate) struct DurableBatch {
     /// The groups' writes that this batch made durable.

@@ -1,11 +1,12 @@
 //! Assembles a batch in memory, and seals it for writing. A batch holds the records that one disk write makes durable.
+//! Batches are stored in the log's files, the *segments*.
 //!
 //! The leader sends entries to its followers before they are written. So a record can be lent (shared without a copy)
 //! as soon as it is appended. The other parts of the batch are added last, when the batch is *sealed*:
 //!
 //! * The *header* contains the hash of the previous batch's header.
-//! * The *directory* lists the records in *runs*. A run is either adjacent entries of one group and term with
-//!   consecutive indexes, or a single other record.
+//! * The *directory* lists the records in *runs*. Consecutive entries of one group and term can share a run. Any other
+//!   record has its own.
 //! * The *witness* describes the earlier batches that have become durable in the meantime.
 //!
 //! ```text
@@ -13,8 +14,8 @@
 //!  ┌ segment header ┐┌ header ┐┌ record ┐┌ record ┐┌ directory ┐┌ witness ┐┌ padding ┐   sealed
 //! ```
 //!
-//! An open batch always reserves space for its directory and for the largest witness that it may have to carry, so
-//! sealing cannot fail. Recovery uses the same code to build the first batch after a restart.
+//! An open batch reserves space for its directory and for the largest witness that it may have to carry, so that these
+//! fit when it is sealed. Recovery uses the same code to build the first batch after a restart.
 
 use crate::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
 use crate::storage::device::block::{Block, Slice};
@@ -112,6 +113,7 @@ pub struct OpenBatch {
     witness_bytes_max: usize,
     runs_max: usize,
     runs: Vec<Run>,
+    /// For each run, its successor as set by `link_runs`, or `NO_RUN`.
     next_runs: Vec<u32>,
 }
 
@@ -223,15 +225,18 @@ impl OpenBatch {
             && self.bytes_with(record_bytes + reserved_bytes, runs) <= self.bytes_max
     }
 
-    /// Returns whether a head record (a periodic copy of a group's term, vote and log position) of `record_bytes` fits,
-    /// and leaves `reserved_bytes` free. The reserved bytes may be used for two records, so the directory must have
-    /// space for two more runs.
+    /// Returns whether a head record of `record_bytes` fits and leaves `reserved_bytes` free. A head record is a
+    /// summary of a replica's state.
+    ///
+    /// Unlike in `has_space_for_two`, the reserved bytes may be used for two records, so two runs are reserved for
+    /// them.
     pub(crate) fn has_space_for_head(&self, record_bytes: usize, reserved_bytes: usize) -> bool {
         self.has_space_for_two(record_bytes, reserved_bytes)
             && (reserved_bytes == 0 || self.runs.len() + 3 <= self.runs_max)
     }
 
-    /// Returns the size that the batch would have if it were sealed now with the largest witness.
+    /// Returns the size that the batch would have if it were sealed now with the largest witness. This does not seal
+    /// it.
     #[must_use]
     pub fn closed_bytes(&self) -> usize {
         self.bytes_with(0, 0)

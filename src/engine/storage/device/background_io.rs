@@ -5,7 +5,7 @@
 //!
 //! So each kind of background I/O has one timeline for the whole node. A shard *books* each pause on that timeline,
 //! after all pauses that were booked before, and waits until its pause has passed. All shards together are then about
-//! as fast as one, and a shard that works alone gets the full rate. Urgent work books no pauses.
+//! as fast as one, and a shard that works alone gets the full rate.
 //!
 //! If both an IOPS limit and a bandwidth limit are configured, all kinds except `Removal` share a single timeline in
 //! `DiskBudget` instead.

@@ -89,6 +89,7 @@ pub struct Block {
     memory: Rc<Memory>,
     /// The range of the memory that belongs to this block. It is the whole memory, unless the block was split.
     part: Range<usize>,
+    /// The offset in the memory at which the written part ends.
     written: usize,
     hole: Option<Range<usize>>,
 }
@@ -108,6 +109,7 @@ impl Block {
     }
 
     /// Creates a zeroed block as the buffer for a disk read of `bytes` bytes. These bytes count as already written.
+    /// Panics if `bytes` is 0.
     #[must_use]
     pub fn for_reading(bytes: usize) -> Self {
         let mut block = Self::with_capacity(bytes);
@@ -115,7 +117,7 @@ impl Block {
         block
     }
 
-    /// Creates a block with a copy of `bytes`, for writes outside the hot path.
+    /// Creates a block with a copy of `bytes`, for writes outside the hot path. Panics if `bytes` is empty.
     #[must_use]
     pub fn copy_of(bytes: &[u8]) -> Self {
         let mut block = Self::with_capacity(bytes.len());
@@ -382,6 +384,7 @@ pub struct Pool {
 struct PoolState {
     block_bytes: usize,
     blocks_max: usize,
+    /// The number of blocks that exist, whether they are free or in use.
     allocated: Cell<usize>,
     free: RefCell<Vec<Region>>,
 }

@@ -133,8 +133,8 @@ pub trait Disk: Clone + 'static {
     /// Lets other threads reuse the free gaps in the heap pages that this shard's thread has allocated.
     fn share_free_pages(&self) {}
 
-    /// Changes the amount of memory that the process keeps free on behalf of this shard, from `before_bytes` to
-    /// `bytes`. Returns the total amount for all shards.
+    /// Changes how much memory the process keeps free on behalf of this shard, from `before_bytes` to `bytes`. Returns
+    /// the total for all shards.
     fn reserve_memory(&self, _before_bytes: u64, bytes: u64) -> u64 {
         bytes
     }
@@ -157,9 +157,9 @@ pub trait Disk: Clone + 'static {
             .map_or(usual, |it| it.background_io_pause(bytes as u64, usual))
     }
 
-    /// Books a pause of background work on a timeline that all shards of the node share, so that their combined rate
-    /// stays limited. Returns how much longer than `pause` the caller must wait, because pauses that were booked
-    /// earlier have not ended.
+    /// Reserves (*books*) a pause of background work on a timeline that all shards of the node share. Pauses on the
+    /// timeline follow each other, so the combined rate of the shards stays limited. Returns the time until this pause
+    /// begins.
     ///
     /// The default returns zero, which suits a disk that no other shard uses.
     fn book_pause(&self, _io_kind: BackgroundIo, _pause: Duration) -> Duration {
@@ -174,7 +174,7 @@ pub trait Disk: Clone + 'static {
         self.pause(pause + self.book_pause(io_kind, pause))
     }
 
-    /// Books a pause of background work, and sleeps until that pause begins. The caller then takes the pause itself.
+    /// Books a pause of background work, and sleeps until that pause begins. The pause itself is left to the caller.
     ///
     /// With many shards, the wait can be long. So `is_urgent` is checked at intervals of `pause`, and the wait ends
     /// early if it returns `true`. Nothing is booked if the work is urgent from the start.

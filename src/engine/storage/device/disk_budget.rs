@@ -1,9 +1,9 @@
 //! Keeps a node's disk I/O within the configured limits for IOPS and bandwidth.
 //!
 //! A volume that is driven beyond its limits serves a burst and then stalls. To avoid that, each operation is converted
-//! into the time that it costs at those limits, and that time is *booked* on timelines that all shards of the node
-//! share without a lock. An operation waits if the timelines are booked ahead of the clock. Time that is booked but has
-//! not passed yet is called *debt*.
+//! into the time that it costs at those limits. For example, at 1,000 IOPS an operation costs 1 ms. That time is
+//! *booked* on timelines that all shards of the node share without a lock. Time that is booked but has not passed yet
+//! is called *debt*, and makes later operations wait.
 //!
 //! The budget is divided as follows:
 //!
@@ -11,8 +11,8 @@
 //!   larger batch of records meanwhile.
 //! * **Other reads and writes** may use two thirds, or all of it while the logs are idle. They are booked in small
 //!   pieces, so that a log write does not wait behind the whole of a large read.
-//! * **Background I/O**, which is the part of those other operations that is not urgent, gets half of the bandwidth and
-//!   a quarter of the IOPS. It gets less while the bandwidth is booked ahead.
+//! * Those other operations are either *urgent* or *background* I/O. **Background I/O** is limited further, to half of
+//!   the bandwidth and a quarter of the IOPS. It gets less while there is debt on the bandwidth.
 
 use super::background_io::Timeline;
 use crate::limits::{DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES};
@@ -28,15 +28,19 @@ const IDLE_NS: u64 = 20_000_000;
 /// The IOPS and bandwidth limits of a node's disk, and the time that is booked against them.
 #[derive(Debug, Default)]
 pub struct DiskBudget {
-    /// The time that one operation costs, and in `mebibyte_ns` the time that one MiB costs. Each is zero if its limit
-    /// is not set.
+    /// The time that one operation costs; zero if there is no IOPS limit.
     operation_ns: u64,
+    /// The time that one MiB costs; zero if there is no bandwidth limit.
     mebibyte_ns: u64,
+    /// The time that is booked against the IOPS limit.
     operations: Timeline,
+    /// The time that is booked against the bandwidth limit.
     bytes: Timeline,
+    /// Spaces out the reads and writes that are not log writes.
     non_log_io: Timeline,
+    /// The booked pauses of background I/O.
     background_io: Timeline,
-    /// How far ahead of the clock the `bytes` timeline was booked when the last operation began.
+    /// The debt on the `bytes` timeline when the last operation began.
     backlog_ns: AtomicU64,
     /// The time from which the logs count as idle, unless a log books another write before then.
     idle_from_ns: AtomicU64,
@@ -77,8 +81,8 @@ impl DiskBudget {
             .max(bytes_ns)
     }
 
-    /// Books the cost of an operation of `bytes` that begins now. `is_booked` says that `book_write` has already booked
-    /// one operation for it. The debt is capped at `DISK_DEBT_NS_MAX`.
+    /// Books the cost of an operation of `bytes` that begins now. If `is_booked` is set, `book_write` has already
+    /// booked one operation for it, which is deducted. The debt is capped at `DISK_DEBT_NS_MAX`.
     pub(crate) fn charge(&self, bytes: u64, is_booked: bool, now_ns: u64) {
         let booked_ns = u64::from(is_booked) * self.operation_ns;
         self.operations

@@ -35,8 +35,10 @@ pub(crate) struct TestFile(Bytes);
 #[derive(Clone, Default)]
 pub(crate) struct TestDisk {
     files: Rc<RefCell<BTreeMap<PathBuf, Bytes>>>,
+    /// The durable writes that wait for `take_write`.
     hot: Rc<RefCell<VecDeque<HotWrite>>>,
     tasks: Rc<RefCell<Vec<ColdTask>>>,
+    /// The free space, in bytes.
     pub(crate) free: Rc<Cell<u64>>,
     /// If set, `allocate` fails with `QuotaExceeded`, even if the disk has free space.
     pub(crate) quota_is_used_up: Rc<Cell<bool>>,
@@ -46,7 +48,7 @@ pub(crate) struct TestDisk {
     pub(crate) refuses_removals: Rc<Cell<bool>>,
     /// The total duration of all pauses.
     pub(crate) paused: Rc<Cell<Duration>>,
-    /// A kind of background I/O for which `book_pause` behaves as if 31 other shards were doing the same work.
+    /// For this kind of background I/O, `book_pause` behaves as if 31 other shards were doing the same work.
     pub(crate) shared: Rc<Cell<Option<BackgroundIo>>>,
     /// The number of pauses that were booked for the kind of I/O in `shared`.
     pub(crate) bookings: Rc<Cell<usize>>,

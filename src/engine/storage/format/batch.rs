@@ -24,9 +24,8 @@
 //!   the witness's offset, length and checksum are 0.
 //! * The checksum is CRC-32C over all header bytes after it. Each header also contains the hash of the previous batch's
 //!   header. A batch that does not continue this hash chain is not part of the log.
-//! * The *sequence* numbers the batches of a log consecutively. When a batch is written, the log knows that all batches
-//!   up to some sequence are durable. The header stores that as the *durable sequence*, and the batch is said to
-//!   *cover* those batches.
+//! * The *sequence* numbers the batches of a log consecutively. All batches up to the *durable sequence* were known to
+//!   be durable when this batch was written.
 //! * Offsets are relative to the start of the batch, except for the offset in the segment.
 //! * The header repeats the checksums of the directory and the witness. After a torn write, an intact directory or
 //!   witness of an older batch may still be at the same offset, and must not be accepted for this batch.
@@ -114,7 +113,7 @@ pub enum BatchError {
     /// log, unless another batch shows that a durable batch should be here.
     #[error("blank")]
     Blank,
-    /// The input, whose length is given, ends before the header or the batch does.
+    /// The input ends before the header or the batch does. The value is the length of the input.
     #[error("{0} bytes are too short for a header")]
     Short(usize),
     /// The magic number is wrong.
@@ -134,7 +133,7 @@ pub enum BatchError {
         /// The format in the header.
         found: u16,
     },
-    /// The header is intact, but its offsets are out of order or outside the batch.
+    /// The header's checksum is correct, but its offsets, lengths or sequences are inconsistent.
     #[error("the offsets in the header are invalid")]
     Offsets,
 }

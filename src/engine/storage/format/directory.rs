@@ -54,10 +54,10 @@ pub enum RunClass {
     Plain = 0,
     /// Entries that change the group's membership. If such an entry is lost, the quorum is unknown.
     Configuration = 1,
-    /// Commands whose entries the state machine may keep as part of its state after applying them.
+    /// Commands that the state machine may retain in the log, as part of its state, after applying them.
     Keeping = 2,
-    /// A record with a replica's term and vote: a hard state, a `created` record, or a head record (a periodic summary
-    /// of the replica). If it is lost, the replica may forget a vote or a term.
+    /// A record that identifies a replica or holds its term and vote, such as a hard state. If it is lost, the replica
+    /// may forget a vote or a term.
     HardState = 3,
     /// The truncation of a group's log, or the removal of a replica. If it is lost, removed entries reappear.
     Truncation = 4,
@@ -66,8 +66,8 @@ pub enum RunClass {
     /// A record of what the other members have acknowledged. If it is lost, an older record with less information is
     /// used.
     Recollections = 6,
-    /// Copies of entries that the state machine keeps. Each checkpoint lists the kept entries, which shows whether a
-    /// lost copy is needed.
+    /// Copies of entries that the state machine retains as part of its state. The replica's checkpoint lists the
+    /// retained entries, so recovery can tell whether a lost copy is needed.
     Relocated = 7,
 }
 
@@ -245,7 +245,7 @@ struct HeaderLayout {
 /// Why a directory cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DirectoryError {
-    /// The directory claims more runs than the bytes contain, or than a directory may have.
+    /// The input is too short for the header or for the runs that it announces, or there are more than `RUNS_MAX` runs.
     #[error("a directory of {runs} runs does not fit in {given} bytes")]
     Length {
         /// Number of runs in the header.
@@ -253,12 +253,13 @@ pub enum DirectoryError {
         /// The length of the input, in bytes.
         given: usize,
     },
-    /// The directory is damaged. Use the copy in the witness record of a later batch.
+    /// The directory is damaged, or its checksum is not the one in the batch's header. Use the copy in the witness
+    /// record of a later batch.
     #[error("directory checksum mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Checksum {
         /// The checksum in the directory.
         stored: u32,
-        /// The checksum computed from the bytes.
+        /// The expected checksum: computed from the bytes, or taken from the batch's header.
         computed: u32,
     },
     /// The directory is intact, but belongs to another batch.

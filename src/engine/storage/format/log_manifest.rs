@@ -28,11 +28,11 @@ use crate::storage::format::names::{HeaderHash, SegmentName};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The start of the name of a log's directory. The number of the log on its node follows.
+/// The prefix of the name of a log's directory. The log's number follows it.
 pub const LOG_DIRECTORY_PREFIX: &str = "log-";
 
-/// The newest format of a log's manifest. Its layout is the same as that of format 1. The higher number signals that
-/// the log may contain records that need cluster version (`Rules`) 2.
+/// The newest format of a log's manifest. It has the same layout as format 1. The higher number makes binaries that are
+/// too old for the log's records (cluster version 2) refuse the log.
 pub const FORMAT: u16 = 2;
 /// The size of each of the manifest's two files, in bytes.
 pub const FILE_BYTES: usize =

@@ -1,9 +1,12 @@
 //! Defines the on-disk formats of logs and manifests, with pure functions that encode and decode them.
 //!
-//! A log is stored in files (`segment`), each of which holds a series of durable writes (`batch`). A batch contains
-//! records (`record`, `record_kind`, `payload`), a list of those records (`directory`), and possibly a confirmation
-//! that earlier batches are durable (`witness`). `log_manifest` lists the files of a log, and `node_manifest` holds the
-//! identity of a node and lists its logs.
+//! * `segment` is one file of a log. It holds a series of batches.
+//! * `batch` is one durable write. It contains records, a directory, and possibly a witness.
+//! * `record`, `record_kind` and `payload` define the records.
+//! * `directory` lists the records of a batch.
+//! * `witness` confirms that earlier batches are durable.
+//! * `log_manifest` lists the files of a log.
+//! * `node_manifest` holds the identity of a node, and lists its logs.
 
 pub mod batch;
 pub mod directory;

@@ -104,18 +104,22 @@ pub struct NodeManifest {
     pub placement_epoch: u64,
     /// Number of shards that the groups are distributed over.
     pub shard_count: u16,
-    /// The election timeout with which this node starts. It is at least as long as any timeout that the node has
-    /// promised to leaders, whose read leases may still rely on that promise. 0 means the default.
+    /// The election timeout with which this node starts; 0 means the default.
+    ///
+    /// A follower promises its leader not to vote for another node within this timeout, and the leader's read lease
+    /// relies on that. The stored value is at least as long as any promise that may still be in force, so that a
+    /// restart cannot break it.
     pub sticky_election_timeout: Ticks,
     /// The index in group 0 (the metadata group) up to which this node has created the replicas that the entries ask
     /// for. When these entries are applied again, they must not create replicas again.
     pub created_up_to: Index,
     /// The stamp of the groups that the entry at `created_up_to` created, or 0 if it is unknown. A *stamp*
-    /// distinguishes groups that got the same id. If group 0 later shows another stamp for that entry, group 0 has lost
-    /// entries.
+    /// distinguishes groups that got the same id. A different stamp for the same entry therefore reveals that group 0
+    /// has lost entries.
     pub created_stamp: Stamp,
-    /// The number of the history of group 0 to which `created_up_to` refers. A forced recovery (an operator lets a
-    /// group continue without its quorum) starts a new *history*, in which the same index can name a different entry.
+    /// The number of the *history* of group 0 to which `created_up_to` refers. A new history starts when an operator
+    /// forces the group to continue without its quorum. After such a *forced recovery*, the same index can name a
+    /// different entry.
     pub created_history: u32,
     /// The greatest ballot that this node has promised to obey. A *ballot* is the unique number of one attempt at a
     /// forced recovery.
@@ -213,7 +217,8 @@ impl NodeManifest {
     /// Encodes the manifest's body, without the header that all manifests share.
     ///
     /// # Panics
-    /// Panics if there are too many logs for the file, or the cluster's name is too long.
+    /// Panics if there are too many logs for the file, or if the cluster's name or the list of replacements is too
+    /// long.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         assert!(

@@ -1,9 +1,10 @@
-//! Encodes and parses the payloads of the log records that are not Raft entries.
+//! Encodes and parses the payloads of most log records that are not Raft entries.
 //!
 //! A shard's log is its only store for replicas, so it also holds votes, truncations and checkpoints (snapshots). These
-//! records have the same header as entries, and use the header's `term` and `index` fields for their own values. The
-//! payloads have fixed little-endian layouts, and are validated when they are read. In this table, C is the index of a
-//! checkpoint, and a bare number after the name of a payload field is its size in bytes:
+//! records have the same header as entries, and use the header's `term` and `index` fields for their own values.
+//! Numbers in the payloads are little-endian.
+//!
+//! In this table, C is the index of a checkpoint. A bare number after the name of a payload field is its size in bytes.
 //!
 //! ```text
 //!  kind               header term   header index     payload
@@ -23,8 +24,8 @@
 //!  restart            0             last kept batch  hash of its header 16 · boot id u64 · recovery epoch u64
 //! ```
 //!
-//! The log is written in *batches*, which are numbered by their *sequence*. In all these records, the header's `time`
-//! is the sequence of the batch in which the record was first written.
+//! The log is written in *batches*, which are numbered by their *sequence*. The header's `time` field holds the
+//! sequence of the batch in which the record was first written.
 
 use crate::storage::format::names::HeaderHash;
 use crate::storage::format::record::{RecordKind, RecordView};
@@ -111,7 +112,9 @@ impl CreatedRecord {
 #[repr(C)]
 struct HardStateLayout {
     voted_for: U16,
+    /// Whether the replica counts towards quorums (`Standing`).
     standing: U16,
+    /// The member to which the replica has sent a state that a majority had not confirmed; 0 if there is none.
     copied_to: U16,
     zero: U16,
 }
@@ -144,8 +147,8 @@ pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
     })
 }
 
-/// A summary of a replica's state, which the log repeats in each of its files (segments). The newest copy of the term
-/// and vote is therefore never more than two segments old, and older segments can be freed.
+/// A summary of a replica's state. The log repeats it in each of its files (segments), so that old segments can be
+/// freed without losing the replica's term and vote.
 ///
 /// ```text
 ///   0 incarnation 16   16 replica u16   18 voted for u16   20 last term u32
@@ -166,8 +169,8 @@ pub struct HeadRecord {
     pub last: Position,
     /// The index of the replica's newest checkpoint; 0 if the `created` record is its checkpoint.
     pub checkpoint: Index,
-    /// The stream epoch of the newest checkpoint, which counts the checkpoints that the replica has installed from
-    /// other members.
+    /// The number of checkpoints that the replica has installed from other members; see
+    /// `CheckpointPointer::stream_epoch`.
     pub stream_epoch: u64,
     /// The index of the membership configuration that is in force.
     pub configuration: Index,
@@ -362,16 +365,15 @@ pub enum TailAction {
 pub struct CheckpointPointer {
     /// The term and index of the last entry that the checkpoint includes.
     pub at: Position,
-    /// The term and index of the last entry that the log had discarded when the pointer was written. Another member's
-    /// log may end exactly at that entry, so its term is still needed. It is stored here because the previous
-    /// checkpoint, which also recorded it, is being replaced.
+    /// The term and index of the last entry that the log had discarded when the pointer was written. A leader needs
+    /// that term to replicate to a member whose log ends exactly there.
     pub floor: Position,
     /// Counts the checkpoints that the replica has installed from other members. An installed checkpoint raises the
     /// number, and the replica's own checkpoints repeat it. Recovery ranks checkpoints by this number first, and then
     /// by index.
     pub stream_epoch: u64,
-    /// For a checkpoint from another member, the sequence of the next batch at the time of the installation. Entries up
-    /// to `at` that were written in earlier batches are obsolete. 0 for the replica's own checkpoints.
+    /// For a checkpoint that was installed from another member, the sequence of the first batch after the installation.
+    /// Entries up to `at` in earlier batches are obsolete. It is 0 for the replica's own checkpoints.
     pub first_origin: u64,
     /// The total size of the chunks' data, in bytes.
     pub stream_bytes: u64,
@@ -383,7 +385,7 @@ pub struct CheckpointPointer {
     pub tail: TailAction,
     /// The 128-bit hash of the chunks' data.
     pub stream_hash: [u8; 16],
-    /// A field for a hash of the entries that the state machine keeps. Shards always write zeros here.
+    /// Reserved for a hash of the entries that the state machine keeps. Shards write zeros here.
     pub live_hash: [u8; 16],
     /// The running hash of the state machine's outputs, events and timer changes, up to the checkpoint. Replicas
     /// compare this hash to detect divergence.

@@ -1,9 +1,8 @@
 //! Detects a disk that has stopped completing writes, and informs the shard's leaders and the operator.
 //!
-//! Only a replica that is writing would notice a hung disk by itself. An idle leader would keep its leadership, and its
-//! next command would wait although the problem is already known. Operators would only see a node that does not answer
-//! its leaders. So the shard periodically checks whether its log makes progress, and passes a stall on to all its
-//! leaders, which can then hand over.
+//! A replica notices a hung disk only when it writes. An idle leader would therefore keep its leadership, and its next
+//! command would get stuck. So the shard periodically checks whether its log makes progress. It reports a stall to all
+//! its leaders, which can then hand over, and to `margay health`, so that the operator sees the cause.
 
 use crate::codes::Code;
 use crate::limits::TICK_NS;
@@ -21,11 +20,12 @@ const HUNG_NS: u64 = 1_500_000_000;
 /// A write that took at least this long is reported in the node's text log when it completes.
 const SLOW_NS: u64 = 500_000_000;
 
-/// Tracks the progress of the log's writes: the last durable batch, and the tick at which the disk was last seen to be
-/// idle or to have completed a write.
+/// Tracks the progress of the log's writes.
 #[derive(Debug, Default)]
 pub(super) struct DiskWatch {
+    /// The sequence number of the last durable write, as of the last check.
     durable: Sequence,
+    /// The tick at which the disk was last seen to be idle or to have completed a write.
     tick: u64,
     /// The time for which the disk had completed no write, as of the last check.
     silent_ns: u64,

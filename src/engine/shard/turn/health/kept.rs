@@ -1,9 +1,11 @@
-//! Builds the reports for operators about kept entries, and about the logs of a node.
+//! Builds two reports for operators: one on the kept entries of a replica, and one on the logs of a node.
 //!
 //! A *kept entry* (also called a *live* entry) is a log entry that a state machine retains as part of its state. The
 //! machine is given these entries again after a restart, so a binary must still support the machine version that wrote
-//! them. One report describes the kept entries of a single replica. The other lists the oldest versions that the
-//! replicas of a node still need, and the logs that were recently full.
+//! them.
+//!
+//! The report on the logs therefore names the oldest version of each machine that is still needed. It also lists the
+//! logs that were recently full.
 
 use crate::limits::KEPT_IDS_MAX;
 use crate::shard::parts::Environment;
@@ -14,7 +16,7 @@ use margay_types::GroupId;
 use margay_wire::admin::{KeptReport, KeptRequest, LiveCommands, LogsReport};
 use margay_wire::refusal::Refusal;
 
-/// Returns the report on the kept entries of one replica, even if the replica is set aside (quarantined).
+/// Returns the report on the kept entries of one replica.
 pub(crate) fn report_kept<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

@@ -58,6 +58,7 @@ pub(crate) struct Health {
     disk_watch: DiskWatch,
     write_delays: WriteDelays,
     forecast: SpaceForecast,
+    /// Tracks whether the log has enough free space for checkpoints.
     headroom: Headroom,
     laggards: Laggards,
     links: LinkWatch,
@@ -178,8 +179,7 @@ impl<S: Environment> Shard<S> {
         reasons
     }
 
-    /// Returns the problems with certificates and role grants. Shard 0 adds the problems of the node's child processes,
-    /// which are the door (etcd proxy) and the gateway (JSON proxy).
+    /// Returns the problems with certificates and role grants. Shard 0 adds the problems of the node's child processes.
     fn access_and_child_reasons(&self) -> impl Iterator<Item = HealthReason> + use<S> {
         let own = self.context.facts.shard;
         let mut problems = self.access.problems(!self.context.cluster.is_zero());
@@ -195,11 +195,13 @@ impl<S: Environment> Shard<S> {
             .map(move |(code, text)| reason(own, code, None, text))
     }
 
-    /// Returns the groups that this shard knows. A group with an intact or damaged replica here is paired with `None`.
+    /// Returns the groups that have or had a replica on this shard. Each group is paired with:
     ///
-    /// A group that has removed its replica from this shard is paired with the replica number in its tombstone (the
-    /// record of the removal). Such groups are included because group 0, the metadata group, learns of a removal only a
-    /// little later.
+    /// * `None` if the replica is here, intact or damaged.
+    /// * The replica number from the record of its removal, if the replica was removed.
+    ///
+    /// Removed replicas are included so that they are not reported as lost before the cluster's metadata shows the
+    /// removal.
     fn known_groups(&self) -> Vec<(GroupId, Option<ReplicaNumber>)> {
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let intact = self.groups.keys();
@@ -210,7 +212,7 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// Returns a problem if the group's state is at or near its size limit. Only the leader reports it.
+/// Returns a problem if the group's state machine is at or near one of its limits. Only the leader reports it.
 fn full_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
     let is_known = group.is_leading() && !group.is_rebuilding();
     let ratio = is_known.then(|| group.machine.host.fullness()?.ratio)??;
@@ -234,7 +236,8 @@ fn stalled_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
 }
 
 impl<S: Environment> Shard<S> {
-    /// Takes the notices (events for the node's text log) that have accumulated since the last call.
+    /// Takes the notices (events for the node's text log) that have accumulated since the last call. If the shard has
+    /// failed or is ready to stop, first flushes its audit records.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         if self.has_failed() || self.is_ready_to_stop() {
             self.audit.collect(&mut self.context, |context, records| {

@@ -16,10 +16,11 @@ use std::collections::BTreeMap;
 /// election timeout is longer than the default.
 const SILENT_TICKS: u64 = 200;
 
-/// Tracks the tick at which each peer was last heard. For a peer that was never heard, it has the tick of the first
-/// check that missed the peer.
+/// Tracks when each peer was last heard.
 #[derive(Debug, Default)]
 pub(super) struct LinkWatch {
+    /// The tick at which each peer was last heard. For a peer that was never heard, the silence counts from the first
+    /// check.
     heard_ticks: BTreeMap<PeerId, u64>,
 }
 

@@ -1,7 +1,7 @@
 //! Copies a shard's counters and state for the thread that serves metrics and health probes.
 //!
-//! That thread cannot read a shard's state directly, so it requests copies. A [`ShardSample`] costs the same however
-//! many groups there are. An [`Inventory`] is more expensive, because it visits all groups.
+//! That thread cannot read a shard's state directly, so it requests copies. A [`ShardSample`] is cheap, because it has
+//! no details of the groups. An [`Inventory`] is more expensive, because it visits all groups.
 
 use crate::limits::MemoryUse;
 use crate::limits::monitor::PEER_SILENT_TICKS;
@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct ShardSample {
+    /// Whether the node belongs to a cluster yet.
     pub formation: Formation,
     /// The state of this node in the cluster's table of nodes, or `None` while the cluster has no such table.
     pub state: Option<NodeState>,
@@ -32,11 +33,15 @@ pub struct ShardSample {
     pub unbuilt: usize,
     /// The other nodes, each with its address and whether it is responsive. Only shard 0 fills this in.
     pub peers: BTreeMap<NodeId, (String, bool)>,
+    /// The shard's event counters.
     pub counts: Counts,
+    /// The number of iterations of the shard's event loop.
     pub turns: u64,
     pub requests: u64,
+    /// The number of requests that other shards have forwarded to this one.
     pub forwarded_requests: u64,
     pub connections: u64,
+    /// The disk space that the log uses.
     pub log_bytes: u64,
     pub written_bytes: u64,
     pub memory: Option<MemoryUse>,
@@ -48,6 +53,7 @@ pub struct ShardSample {
     pub silent_ms: BTreeMap<NodeId, u64>,
     /// The address by which the cluster knows this node.
     pub address: Option<String>,
+    /// A description of the I/O driver.
     pub driver: IoReport,
 }
 
@@ -58,10 +64,12 @@ pub struct Inventory {
     pub replicas: u64,
     pub leaders: u64,
     pub without_leader: u64,
+    /// The number of replicas whose state machines are stopped by a problem.
     pub stopped: u64,
     /// The number of client sessions in the groups that are led here.
     pub sessions: u64,
     pub waiting_commands: u64,
+    /// The total number of entries that are committed but not applied yet.
     pub apply_lag: u64,
     /// The largest number of committed entries that any member lacks, in the groups that are led here.
     pub member_lag_max: u64,
@@ -70,8 +78,8 @@ pub struct Inventory {
     pub keyspaces: BTreeMap<String, KeyspaceInventory>,
     /// The time of the last backup of each keyspace in the cluster. Only shard 0 fills this in.
     pub backups: Vec<LastBackup>,
-    /// The groups that have a replica here (`None`), or whose replica was removed from here (`Some`, with the replica
-    /// number in the tombstone that records the removal).
+    /// The groups that have or had a replica here. The value is `None` for a present replica. For a removed replica, it
+    /// is the replica number in the record of the removal.
     pub known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }
 
@@ -81,9 +89,9 @@ pub struct Inventory {
 pub struct KeyspaceInventory {
     pub replicas: u64,
     pub sessions: u64,
-    /// The total size of the states, or `None` if the state machine does not report its size.
+    /// The total size of the replicas' states, or `None` if no state machine reports its size.
     pub state_bytes: Option<u64>,
-    /// The size of the fullest replica's state, as a fraction of its limit.
+    /// The largest fraction of a state machine's limit that any of the replicas uses.
     pub ratio: Option<f64>,
     /// The gauges that the state machines report, for the groups that are led here.
     pub gauges: Gauges,
@@ -220,8 +228,10 @@ impl<S: Environment> Shard<S> {
         inventory
     }
 
-    /// Returns the number of lost replicas: replicas that this node should have, but that are missing from `known`.
-    /// Only the shards in `answered` are considered. Must be called on shard 0, which has the cluster's metadata.
+    /// Returns the number of replicas that this node should have, but has lost. `known` is the merged
+    /// `Inventory::known` of the shards in `answered`, and only those shards are checked.
+    ///
+    /// Must be called on shard 0, which has the cluster's metadata.
     pub fn lost_count(
         &mut self,
         known: &BTreeMap<GroupId, Option<ReplicaNumber>>,

@@ -1,8 +1,8 @@
 //! Answers the requests of operators and clients that need information from every shard of the node.
 //!
-//! Shards share no state, so shard 0 runs a *gather*: it sends a query to each *sibling* (other shard of the node), and
-//! merges their parts with its own into one response. A sibling may hang or still be recovering. After a timeout, the
-//! gather therefore ends with the parts that have arrived.
+//! Shards share no state, so shard 0 sends a query to each other shard, called a *sibling*. It then merges their parts
+//! of the answer with its own. This exchange is a *gather*. A sibling may hang or still be recovering, so after a
+//! timeout the gather ends with the parts that have arrived.
 
 use super::kept::{logs_part, merge_logs};
 use super::quorums::{merge_quorums, quorums_part};
@@ -36,6 +36,7 @@ pub(super) struct ScatterGather {
     /// The cluster and machine versions that were active when the gather began. Each sibling learns of them before it
     /// receives the query.
     versions: Rc<Versions>,
+    /// The tick at which the gather times out.
     until_ticks: u64,
 }
 
@@ -52,6 +53,7 @@ impl ScatterGather {
 /// All gathers in progress, by id.
 #[derive(Debug)]
 pub(super) struct ScatterGathers {
+    /// The id of the next gather.
     next: u64,
     open: BTreeMap<u64, ScatterGather>,
     /// The number of queries that each sibling has not answered, including the queries of gathers that have timed out.
@@ -202,7 +204,7 @@ impl<S: Environment> Shard<S> {
                     .and_then(|map| cluster_map::send_maps(system, &gather.to, map))
             }
             GatherQuery::Behind => {
-                // A silent shard may still have replicas with outdated versions, so it counts as one such replica.
+                // A silent shard may still have replicas that use older versions, so it counts as one outdated replica.
                 let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
                 let behind = parts
                     .filter_map(GatherPart::behind)

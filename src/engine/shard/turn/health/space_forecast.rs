@@ -1,9 +1,9 @@
 //! Predicts when a log that cannot shrink will fill its disk.
 //!
-//! Old entries cannot be freed while a group has a stopped state machine, a damaged replica, or a member that is
-//! disconnected. New entries still arrive. All groups of a shard share the log, so all of them must wait once it is
-//! full. This file measures the growth of the log in such situations. `margay health` reports the remaining time, so
-//! that an operator can intervene first.
+//! A stopped state machine, a damaged replica or a disconnected member can keep the log from freeing old entries, while
+//! new entries still arrive. All groups of a shard share the log, so all of them must wait once it is full. This file
+//! measures the growth of the log in such situations. `margay health` reports the remaining time, so that an operator
+//! can intervene first.
 
 use crate::codes::Code;
 use crate::shard::parts::Environment;
@@ -31,7 +31,7 @@ const HORIZON_SECONDS: u64 = 7 * 86_400;
 enum LogHolder {
     /// The local replica of this group is damaged, or its state machine has stopped.
     Group(GroupId),
-    /// This node is disconnected, and has a member of a group that this shard leads.
+    /// This node is disconnected. It hosts a follower of a group that this shard leads.
     Node(NodeId),
 }
 
@@ -55,6 +55,7 @@ struct LogSize {
 /// Measures the growth of the log while old entries cannot be freed.
 #[derive(Debug, Default)]
 pub(super) struct SpaceForecast {
+    /// The time of the last check.
     pub(super) sampled_ns: Option<u64>,
     holders: BTreeSet<LogHolder>,
     /// The size of the log when the measurement began.
@@ -89,8 +90,8 @@ impl SpaceForecast {
         if watched_ns < PAUSE_NS || now.at_ns.saturating_sub(self.grown?.at_ns) > NO_GROWTH_NS {
             return None;
         }
-        // The used size counts whole segments, so it can overstate the growth: a few bytes may begin another segment,
-        // and a new log leaves its first segment early. The written bytes are an upper bound.
+        // `used_bytes` counts whole segment files, so a small write that begins a new file looks like large growth. Cap
+        // the growth at the bytes that were actually written.
         let grown_bytes = now.used_bytes.saturating_sub(since.used_bytes);
         let grown_bytes = grown_bytes.min(now.written_bytes - since.written_bytes);
         let seconds = seconds_at_pace(free_bytes, grown_bytes, watched_ns);
@@ -153,8 +154,7 @@ fn log_size<S: Environment>(context: &ShardContext<S>) -> LogSize {
     }
 }
 
-/// Returns the disconnected nodes that have a member of a group that this shard leads. Passive (read-only) members are
-/// ignored.
+/// Returns the disconnected nodes that host followers of this shard's leaders. Passive (read-only) members are ignored.
 fn disconnected_nodes<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

@@ -12,11 +12,11 @@ use margay_types::GroupId;
 use margay_wire::admin::{GroupUsage, UsageReport};
 
 impl Health {
-    /// Starts a background query for the free disk space, and returns `None`. The shards are queried when its result
-    /// arrives.
+    /// Starts a background query for the free disk space, and returns `None`. The caller gathers the usage of the
+    /// shards after `on_disk_space`.
     ///
-    /// If an earlier disk query is still pending, the disk may hang, so no second query is started. The function then
-    /// returns the query for the shards immediately, with the last known free space.
+    /// If an earlier disk query is still pending, the disk may hang, so no second one is started. Instead, this returns
+    /// a `GatherQuery` with the last known free space, which the caller sends to the shards at once.
     pub(crate) fn query_disk_space<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -33,7 +33,7 @@ impl Health {
         None
     }
 
-    /// Records the result of the disk query, and returns the query to send to the shards.
+    /// Records the result of the disk query, and returns the `GatherQuery` that asks the shards for their usage.
     pub(crate) fn on_disk_space(&mut self, bytes: u64) -> GatherQuery {
         (self.is_disk_query_pending, self.disk_free_bytes) = (false, Some(bytes));
         GatherQuery::Usage(Some(bytes))

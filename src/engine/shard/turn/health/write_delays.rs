@@ -11,6 +11,7 @@ const DEVICE: &str = "the device, within its budget: disk.iops or disk.bandwidth
 
 #[derive(Debug, Default)]
 pub(super) struct WriteDelays {
+    /// The start of the current measurement window.
     since_ns: u64,
     /// The cause that was reported last, and the time of that report.
     reported: Option<(&'static str, u64)>,

@@ -99,10 +99,9 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// Returns a group for a client's request. Refuses a group that is being restored from a backup, and group 0.
+    /// Looks up the group that a client's request names. Refuses a group that is being restored from a backup.
     ///
-    /// Group 0 holds the cluster's metadata. Operators use it through dedicated requests, whose contents are checked
-    /// first.
+    /// Also refuses group 0, which holds the cluster's metadata and is used through dedicated operator requests.
     fn client_group(
         &mut self,
         group: GroupId,
@@ -117,8 +116,8 @@ impl<S: Environment> Shard<S> {
         Ok((group, context))
     }
 
-    /// Handles a frame that belongs to this shard, whichever shard has the client's socket. Every request that is
-    /// handled passes through here, so this is where roles are checked.
+    /// Checks the sender's role, and handles a frame that belongs to this shard. The frame may have arrived here
+    /// directly, or been forwarded by the shard that has the client's socket.
     pub(crate) fn dispatch_client_frame(
         &mut self,
         connection: ConnectionId,
@@ -335,7 +334,7 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Records how the node secures its connections, and any problems with its certificates, for reports to operators.
-    /// Called by the runtime, which reports the node's TLS state only to shard 0.
+    /// Called by the runtime.
     pub fn on_security(
         &mut self,
         report: SecurityReport,

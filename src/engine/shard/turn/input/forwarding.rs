@@ -14,7 +14,8 @@ use margay_wire::peer::StepWord;
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The size with which a message about a membership change (`StepWord`) counts against the limit of forwarded bytes.
+/// The nominal size of a message about a membership change (`StepWord`). Each such message uses this much of the limit
+/// on forwarded bytes.
 pub(super) const STEP_MESSAGE_BYTES: usize = 256;
 
 /// A shard's state for forwarding to and from its siblings.
@@ -71,8 +72,8 @@ impl Siblings {
         }
     }
 
-    /// Acknowledges the bytes that this shard has handled, so that its siblings may send more. Called at the end of
-    /// each turn (iteration of the event loop).
+    /// Acknowledges the bytes that this shard has handled, so that its siblings may send more. Requests are
+    /// acknowledged at once, and responses in larger amounts. Called at the end of each iteration of the event loop.
     pub(crate) fn acknowledge<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let consumed = &mut self.consumed;
         for (shard, consumed) in consumed.extract_if(.., |_, consumed| consumed.is_report_due()) {

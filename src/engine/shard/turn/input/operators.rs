@@ -2,8 +2,7 @@
 //! them.
 //!
 //! Many of these requests use group 0 (`SystemGroup`), the Raft group that stores the cluster's metadata. Its replica
-//! is on shard 0. The *map* tells clients where the groups are. In a *forced recovery*, an operator lets a group
-//! continue without its quorum.
+//! is on shard 0.
 
 use crate::shard::control::nodes::{self, JoinOutcome};
 use crate::shard::control::recovery::lost_groups;
@@ -187,7 +186,7 @@ impl<S: Environment> Shard<S> {
                     .require_serving()?
                     .expire_session(context, to, &request);
             }
-            // Forced recovery
+            // Forced recovery, with which an operator lets a group continue without its quorum
             Operation::RecoveryPromise(request) => answer(to, request, |it| {
                 recovery_ballot.promise(system, manifest, it)
             }),
@@ -210,8 +209,9 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// Handles a request for the map. Shard 0 normally does so. Another shard handles it only when shard 0 does not
-    /// respond, and then answers from its own copy of the map.
+    /// Handles a request for the cluster map, which tells clients where the groups are. Shard 0 normally answers it. If
+    /// shard 0 does not respond, another shard gets here, and queues the request to be answered from its copy of the
+    /// map.
     fn route_map(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
         if self.context.facts.shard == ShardId::FIRST {
             return cluster_map::confirm(&mut self.system(), to, fields);
@@ -241,7 +241,8 @@ impl<S: Environment> Shard<S> {
             .join(system, &mut self.manifest, &mut self.founding, welcome)
         {
             JoinOutcome::Answered(answer) => return Ok(answer),
-            // Record this now, because peers may contact the node before the operator repeats the request.
+            // Record at once which entries of group 0 predate the join, because peers may contact the node before the
+            // operator repeats the request.
             JoinOutcome::Begun(since) => self.membership.begin_after(since),
             JoinOutcome::Waiting => {}
         }
@@ -303,8 +304,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Handles an operator's request to show or raise the cluster's versions. Unless the raise is refused, all shards
-    /// are asked how many of their replicas still use older versions.
+    /// Handles an operator's request to show or raise the cluster's versions. Unless a raise is refused, asks each
+    /// shard how many of its replicas still use older versions.
     fn on_upgrade(&mut self, to: Requester, request: &UpgradeRequest) -> Result<(), Refusal> {
         let lacking = match &request.raise {
             Some(raise) => upgrade::raise(&mut self.system(), raise)?,
@@ -329,6 +330,8 @@ fn answer<R: Request>(
     Ok(frame)
 }
 
+/// Returns the group's effect chain (a running hash of the results of its applied entries), now and at some earlier
+/// indexes.
 fn chain_of(group: &Group) -> Result<Chain, Refusal> {
     let host = &group.machine.host;
     let chain = divergence::applied_chain(host).ok_or(Refusal::StoppedMachine)?;
@@ -341,8 +344,8 @@ fn chain_of(group: &Group) -> Result<Chain, Refusal> {
 
 /// Returns the state of the node's services (its etcd proxy and gateway).
 ///
-/// `announced` is the id of the requester's cluster, if the requester is a cluster member and has named it. A node that
-/// belongs to no cluster yet records that such a member has contacted it.
+/// A requester that is a cluster member may pass its cluster's id as `announced`. If this node belongs to no cluster
+/// yet, that contact is recorded.
 fn service_state<S: Environment>(
     context: &ShardContext<S>,
     announced: Option<ClusterId>,

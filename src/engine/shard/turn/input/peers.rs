@@ -4,9 +4,10 @@
 //! closes. Admission matters because a data directory can be copied, so that two processes claim to be the same node. A
 //! *boot id* identifies one run of a process, and tells the two apart.
 //!
-//! The *table of nodes* lists the members of the cluster. A node sends its table, as an *introduction*, even when a
-//! connection is refused. In this way a node can learn that it was removed, or that a forced recovery gave it up as
-//! lost.
+//! The *table of nodes* lists the members of the cluster. Even on a refused connection, a node sends its table, in a
+//! frame called an *introduction*. The other node can thus learn that it is no longer a member. It may have been
+//! removed, or given up as lost in a *forced recovery*, with which an operator lets a cluster continue without its
+//! quorum.
 
 use crate::shard::control::twins::Caller;
 use crate::shard::control::{SystemGroup, audit, nodes};
@@ -85,8 +86,8 @@ impl<S: Environment> Shard<S> {
         let (groups, context) = (&mut self.groups, &mut self.context);
         quiescence::wake_groups_with(groups, context, peer);
         context.peers.on_up(peer, context.alarms.tick());
-        // A group's stamp distinguishes it from other groups with the same id, so the peer needs the stamp before any
-        // other message about the group.
+        // Different groups can have had the same id, and their *stamps* tell them apart. So the peer needs a group's
+        // stamp before any other message about the group.
         stamps::send_stamps_to(groups, context, self.repairs.damaged(), peer);
         self.space.send(context, Some(peer));
         self.nodes.send_replacements(context, peer);
@@ -97,9 +98,9 @@ impl<S: Environment> Shard<S> {
                 group.queue_reminders(&mut context.peers, peer.node, boot_id);
             }
         }
-        // Send the reminders first. They state what each replica remembers of the peer's earlier terms and
-        // acknowledgements, which reveals a rolled-back disk. Any other message could teach the peer a term that it has
-        // forgotten, and so hide the rollback.
+        // A *reminder* tells the peer which of its earlier terms and acknowledgements a replica remembers, so that the
+        // peer can detect that its disk was rolled back. Send the reminders first: any other message could teach the
+        // peer a term that it has forgotten, and so hide the rollback.
         context.flush_peers();
         for (id, group) in groups.iter_mut() {
             if context.peers.peer_of(peer.node, id) == peer {
@@ -273,9 +274,9 @@ impl<S: Environment> Shard<S> {
 
     /// Handles the introduction of a node that has dialed this node.
     ///
-    /// A node that answers at an address in the table of nodes is known to be the real node, but a caller may be any
-    /// copy. If the caller's table comes from a copy that was recovered by force, the table is refused, because
-    /// adopting it would shut down the real nodes.
+    /// A caller is trusted less than a node that this node has dialed, because it may run on a copy of a data
+    /// directory. If such a copy has been through a forced recovery, its table is refused. Adopting that table would
+    /// shut down the real nodes.
     pub fn on_introduction_of_caller(&mut self, frame: &AnyFrame<'_>) {
         if let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
             && let Some(node) = nodes::recovered_copy(&self.context, &table)

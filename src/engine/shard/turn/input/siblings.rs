@@ -9,13 +9,11 @@
 //!                 ^──────────────────── Answer ──────────┘
 //! ```
 //!
-//! A client that knows the cluster map (the locations of the groups) connects to the right shard, so nothing is
-//! forwarded. For other clients, a request is forwarded at most once. This works because a frame names either its group
-//! or an *attachment* (a session's binding to the connection), and the number of an attachment shows which shard issued
-//! it.
+//! A client can avoid this by connecting to the right shard, which it finds in the *cluster map*.
 //!
-//! Shard 0 has the replica of group 0 (the cluster's metadata) and the node's manifest (its identity file). It sends
-//! the siblings the parts of these that they need.
+//! A request is forwarded at most once, because its frame shows which shard it belongs to. The frame names either a
+//! group or an *attachment*, which binds a session to the connection. The number of an attachment shows which shard
+//! issued it.
 
 use super::forwarding::STEP_MESSAGE_BYTES;
 use crate::shard::control::{SystemGroup, nodes, timeouts, upgrade};
@@ -130,8 +128,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Reports a closed client connection to the siblings to which its frames were forwarded, and drops the frames that
-    /// are still held for it.
+    /// Reports a closed client connection to the siblings to which its frames were forwarded. Also drops its requests
+    /// that wait in `map_fallback`.
     pub(crate) fn report_closed_to_siblings(&mut self, connection: ConnectionId) {
         self.map_fallback.on_closed(connection);
         for shard in self
@@ -254,12 +252,12 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Maintains the fallback for requests for the cluster map. Called periodically.
+    /// Keeps the cluster map available while shard 0 hangs (see `map_fallback`). Called periodically.
     ///
-    /// Shard 0 refreshes the siblings' copies of the map. Any other shard answers the requests that it holds for shard
-    /// 0, if shard 0 has not responded in time.
+    /// On shard 0, sends the other shards fresh copies of the map. On any other shard, answers the waiting requests
+    /// from that copy if shard 0 has not responded in time.
     pub(crate) fn maintain_map_fallback(&mut self) {
-        // If group 0 cannot supply the map now, the siblings keep their current copies.
+        // If the map is not available now, the siblings keep their current copies.
         let _ = self
             .map_fallback
             .copy_map(&mut SystemGroup::of(&mut self.groups, &mut self.context));

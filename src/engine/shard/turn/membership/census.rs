@@ -131,9 +131,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Removes a replica for good, for example because its group was deleted. The removal record is appended to the log
-    /// before the replica is dropped and its clients are notified. If the log has no space, `has_pending_removals` is
-    /// set instead.
+    /// Removes a replica for good. Appends the removal record to the log, and then drops the replica. If the log has no
+    /// space, only sets `has_pending_removals`.
     fn remove_replica(&mut self, group: GroupId) {
         if !self
             .context
@@ -157,8 +156,9 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Removes a replica although its group was not deleted. Either an operator drops a replica that is set aside, or a
-    /// replica from a forced recovery replaces it. Returns whether the log had space for the removal record.
+    /// Removes a replica although its group was not deleted. This happens on an operator's request, or to make way for
+    /// the replica that a forced recovery has produced. Returns whether the replica was removed, which needs space in
+    /// the log.
     pub(crate) fn discard_replica(&mut self, group: GroupId) -> bool {
         let deleted = self.membership.deleted;
         self.remove_replica(group);
@@ -192,9 +192,10 @@ impl Membership {
         context.inventory.is_removing(group) || self.pending.has(group)
     }
 
-    /// Checks that group 0 still has the last entry for which this node created replicas (`created_up_to` in the node's
-    /// manifest). If that entry has changed, group 0 has lost entries, and this node stops creating the replicas that
-    /// group 0 orders.
+    /// Checks whether group 0 has lost entries that this node has already carried out.
+    ///
+    /// The node's manifest file names the last such entry (`created_up_to`), with its stamp. If the census disagrees,
+    /// this node stops creating the replicas that group 0 orders.
     fn compare_history<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -2,17 +2,18 @@
 //! replica.
 //!
 //! Each replica of a group has a unique *replica number*. A replica that was created twice would have forgotten its
-//! votes, so a number must never be created again. The log therefore always keeps the group's last replica on this
-//! node, or its *tombstone* (the record of its removal), and only a greater number replaces it. An invitation that is
-//! repeated, late, or from a long-deposed leader then changes nothing.
+//! votes, so a number must not be created again. The log therefore remembers the number of the group's last replica on
+//! this node. If that replica was removed, a record called a *tombstone* holds the number. Only an invitation with a
+//! greater number is accepted, so a repeated or late invitation changes nothing.
 //!
 //! ```text
 //!   invitation ──> greater number? ──> old replica is removed ──> `created` record is durable ──> replica starts
 //!                   no: ignored         └────────── one write to the log has both ──────────┘
 //! ```
 //!
-//! A forced recovery begins a new *history* of a group. Numbers from different histories cannot be compared, so
-//! `Succession` decides in that case.
+//! When an operator forces a group to continue without its quorum, this *forced recovery* begins a new *history*.
+//! Numbers from different histories cannot be compared. In that case, the relation between the histories (`Succession`)
+//! decides.
 
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::forced_recovery::Succession;
@@ -38,8 +39,8 @@ impl<S: Environment> Shard<S> {
         if !is_expected_peer || (self.context.is_leaving() && group != GroupId::SYSTEM) {
             return;
         }
-        // Leaders send invitations only under these rules (cluster versions) or later, but a node that has just joined
-        // does not know yet that they are active. The format of the data directory must be raised to them first.
+        // The data directory's format must first be raised to the cluster version (`Rules`) that the invitation needs.
+        // A node that has just joined may not know yet that this version is active.
         let rules = match History::number_of(invitation.recovery_number) {
             0 => Rules::HEALING,
             _ => Rules::MEMBERS,
@@ -72,8 +73,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns whether an invited replica may be created now. If not, takes any step that lets a repeated invitation
-    /// succeed.
+    /// Returns whether an invited replica may be created now. If not, it may prepare for the next invitation: it
+    /// discards a conflicting replica, or asks the peer for the missing information about the group.
     fn admit_invited(&mut self, peer: PeerId, invited: &NewReplica) -> bool {
         let (groups, context, repairs) = (&self.groups, &mut self.context, &self.repairs);
         let histories = &mut self.histories;
@@ -110,8 +111,7 @@ impl<S: Environment> Shard<S> {
         if succession == Succession::Descendant {
             return true;
         }
-        // A late invitation must not remove the local voter while a newer replacement of another member relies on that
-        // voter.
+        // A late invitation must not remove the local voter, because a newer membership change may rely on its vote.
         if let Some(group) = intact
             && is_overtaken(group.replica.configuration(), number)
         {
@@ -131,8 +131,8 @@ impl<S: Environment> Shard<S> {
         let known = match (intact, damaged) {
             (Some(group), _) => group.replica.number(),
             (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
-            // This node is an initial member, and group 0 (the metadata group) has yet to order that replica's
-            // creation. The invitation must not come first.
+            // This node is one of the group's initial members, but has not created that first replica yet. The
+            // invitation must wait until it has.
             (None, None)
                 if new_replica.description.created > self.manifest.current().created_up_to
                     && new_replica

@@ -20,16 +20,16 @@ use std::rc::Rc;
 impl Membership {
     /// Returns a problem for `margay health` for each lost replica. Only the shards in `answered` are checked.
     ///
-    /// `known` has the groups that those shards reported. Its value is `None` for a replica, and the replica number for
-    /// a tombstone (the record of a removed replica).
+    /// `known` has the groups that those shards reported. A group maps to `None` if its replica is present. If the
+    /// replica was removed, the group maps to the replica number in its *tombstone*, the record of the removal.
     pub(crate) fn lost_replicas<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         known: &BTreeMap<GroupId, Option<ReplicaNumber>>,
         answered: &BTreeSet<ShardId>,
     ) -> Vec<HealthReason> {
-        // Use `started_up_to` rather than the index in the node's manifest. That index advances only to entries that
-        // create a replica here, but a node also joins other groups at the invitation of their leaders.
+        // Only groups that group 0 created up to this index are checked. `created_up_to` in the node's manifest would
+        // be too low: it ignores the groups that this node joined after their creation.
         let taken_up_to = self.pending.started_up_to;
         let here = self.created_here(system);
         let mut reasons = Vec::new();

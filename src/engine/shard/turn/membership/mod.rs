@@ -53,8 +53,7 @@ pub(crate) use tombstones::Tombstones;
 /// A shard's state for creating and removing replicas.
 pub(crate) struct Membership {
     pending: PendingReplicas,
-    /// A cache of the groups that group 0 places on this node, with the applied index of group 0 at which they were
-    /// read.
+    /// A cache for `lost`: an applied index of group 0, and the groups that had a replica on this node at that index.
     created_here: (Index, Rc<[(GroupId, Index)]>),
     /// The groups whose replicas have just started, and have not been announced to the other members yet.
     unannounced: Vec<GroupId>,
@@ -160,11 +159,11 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns whether the indexes in the node's manifest refer to the current history of group 0. No replica is
-    /// created from group 0 until they do.
+    /// Returns whether replicas may be created from the entries of group 0, and starts a correction if one is needed.
     ///
-    /// A forced recovery of group 0 begins a new history, in which later indexes name different entries. This function
-    /// then starts to move the manifest's index back.
+    /// The node's manifest file stores the index of the last entry of group 0 that was carried out. A forced recovery
+    /// of group 0 can replace entries up to that index, and so begin a new *history*. The stored index must then be
+    /// moved back, and this returns `false` until that is done.
     fn follow_system_history(&mut self) -> bool {
         let system = SystemGroup::of(&mut self.groups, &mut self.context);
         let is_creating = !self.membership.pending.is_idle();
@@ -180,8 +179,8 @@ impl<S: Environment> Shard<S> {
         false
     }
 
-    /// Advances the creations and removals whose records have become durable. The log is durable up to the batch
-    /// `durable`.
+    /// Advances the creations and removals whose records have become durable. `durable` is the sequence number of the
+    /// last durable write to the log.
     pub(crate) fn on_records_durable(&mut self, durable: Sequence) {
         self.membership.pending.on_durable(durable);
         self.context.inventory.on_durable(durable);
@@ -207,8 +206,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns the problems for `margay health` in which this node disagrees with group 0 or with its peers about a
-    /// group's identity or history.
+    /// Returns problems for `margay health`: the disagreements with group 0 or with other nodes about a group's
+    /// identity or history.
     pub(crate) fn history_problems(&self) -> impl Iterator<Item = Notice> {
         let history_conflict = self.membership.history_conflict.clone();
         let others = self.groups.iter().flat_map(|(id, group)| {

@@ -1,16 +1,21 @@
 //! Tracks the replicas that are being created, through the steps of their creation.
 //!
-//! A replica must never be created twice, because it would have forgotten its votes. So a replica that group 0 (the
-//! cluster's metadata group) orders may start only after two durable writes. First, its `created` record is written to
-//! the shard's log. Then shard 0 writes the index of the ordering entry to the node's *manifest* file. The manifest
-//! then *covers* the creation, and a restart does not repeat it.
+//! A replica must never be created twice, because it would have forgotten its votes. New groups are ordered by entries
+//! of group 0, the cluster's metadata group, and those entries are replayed after a restart. So a new replica may start
+//! only after two durable writes:
+//!
+//! 1. Its `created` record is written to the shard's log.
+//! 2. Shard 0 writes the index of group 0's entry to the node's *manifest* file. The manifest then *covers* the
+//!    creation, and a restart does not repeat it.
 //!
 //! ```text
 //!   logging ── record is durable ──> logged ── manifest write begins ──> recording ── write is durable ──> starts
 //! ```
 //!
 //! On a *sibling* (a shard other than shard 0), a replica stays in `logged` until shard 0 reports the manifest as
-//! durable. A replica that its leader has *invited* needs only the `created` record.
+//! durable.
+//!
+//! A replica that joins an existing group is *invited* by that group's leader, and needs only the first write.
 
 use crate::shard::replica::Groups;
 use crate::shard::stored::NewReplica;
@@ -42,8 +47,7 @@ pub(super) struct PendingReplicas {
     pub(super) waiting: VecDeque<NewReplica>,
     /// On shard 0: the creations in progress on the siblings.
     pub(super) siblings: SiblingCreations,
-    /// Invited replicas whose `created` records are not durable yet. They need no manifest write, because group 0 never
-    /// creates them.
+    /// Invited replicas whose `created` records are not durable yet. They need no manifest write.
     invited: BTreeMap<GroupId, (Sequence, NewReplica)>,
 }
 
@@ -200,7 +204,7 @@ impl PendingReplicas {
     }
 
     /// Takes the replicas of `groups` on a sibling, after shard 0 has reported that the manifest covers them. The
-    /// caller may start them. Groups whose replicas were damaged, or have been replaced meanwhile, are skipped.
+    /// caller may start them. Groups that are not in `logged` are skipped.
     pub(super) fn take_logged(&mut self, groups: &[GroupId]) -> Vec<NewReplica> {
         let recorded = groups.iter().filter_map(|group| self.logged.remove(group));
         recorded.collect()

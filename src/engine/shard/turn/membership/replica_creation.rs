@@ -50,8 +50,8 @@ impl<S: Environment> Shard<S> {
 
     /// Makes space in the log for a new replica. Returns whether the replica can be created now.
     ///
-    /// This does not check whether the binary can run the group. Such a group is created with a stopped state machine,
-    /// which the status reports, so that other groups need not wait for it.
+    /// A replica is created even if this binary cannot run its state machine, so that later creations need not wait.
+    /// Its machine is then stopped, which the status reports.
     pub(super) fn make_space_for(&mut self, new_replica: &NewReplica) -> bool {
         let bytes = record::record_bytes(new_replica.created.encode().len());
         let has_slot = self.has_slot_for(new_replica.group);
@@ -283,8 +283,8 @@ impl<S: Environment> Shard<S> {
 
     /// Appends the `created` record of group 0 to the log, if a cluster is being formed.
     ///
-    /// The format version of the data directory must be raised first, so that older binaries refuse the directory. They
-    /// would not know the group's rules (its cluster version).
+    /// The format version of the data directory is raised first, so that binaries that are too old for the new cluster
+    /// refuse the directory.
     pub(crate) fn continue_bootstrap(&mut self) {
         let Some(genesis) = self.manifest.forming() else {
             return;

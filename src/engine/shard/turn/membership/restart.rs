@@ -3,8 +3,8 @@
 //! Each replica continues from its checkpoint (snapshot) and its log. If this binary cannot run a group, or its state
 //! does not fit into memory, only that group's state machine is refused, and the shard still starts.
 //!
-//! A *host* (`Host`) is the runner of a state machine. A *live set* lists the *kept entries*: log entries that the
-//! machine retains as part of its state.
+//! A state machine runs inside a `Host`. It may retain log entries as part of its state, and its *live set* lists those
+//! entries.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::cleaning::id_of;
@@ -37,9 +37,9 @@ impl<S: Environment> Shard<S> {
         }
         let is_first = found.description.is_first_member(found.created.replica);
         let manifest = &self.manifest.current();
-        // A creation above `created_up_to` is normally unfinished, with two exceptions. A forced recovery of group 0
-        // (the metadata group) may have moved that index back after the replica ran. Or the replica itself comes from a
-        // forced recovery.
+        // The manifest's `created_up_to` is the last entry of group 0 (the metadata group) whose creations are
+        // finished. A replica from a later entry has not run yet, unless an operator has forced a recovery. A recovery
+        // of group 0 can move that index back, and a recovery of the replica's own group can have created the replica.
         let has_acted = manifest.created_history != 0 && found.raft.hard_state.term > Term::ZERO
             || found.created.recovery_number != 0;
         if is_first && found.description.created > manifest.created_up_to && !has_acted {
@@ -180,8 +180,8 @@ fn recovered_host<S: Environment>(
         }
         Some(Err(error)) => Host::refused(machine, commit, &error),
     };
-    // There is no machine to ask for the live set, so read it from the checkpoint. The log must not free the kept
-    // entries.
+    // There is no machine to ask for the live set, so read it from the checkpoint. The log must not free the entries in
+    // it.
     (
         host,
         spare.and_then(|it| LiveSet::of_checkpoint(&mut Stream::new(it.into_iter())).ok()),
@@ -207,8 +207,10 @@ fn host_of(
 /// Checks whether this binary can restore an undamaged group, from its checkpoint or else from its creation record. No
 /// replica is started.
 ///
-/// Returns the reason why the binary would refuse the group, if there is any, and the log entries that the checkpoint
-/// retains as part of the state.
+/// Returns a pair:
+///
+/// * The reason why the binary would refuse the group, or `None` if it would not.
+/// * The log entries that the checkpoint retains as part of the state.
 #[must_use]
 pub fn trial_restore(
     registry: &Registry,

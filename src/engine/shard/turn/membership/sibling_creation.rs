@@ -1,17 +1,19 @@
 //! Creates new replicas on the *siblings*, which are the shards of the node other than shard 0.
 //!
-//! A replica may start only when two writes are durable: its `created` record in the log of its shard, and the node's
-//! *manifest* file. The manifest stores the index up to which the creations of group 0 (the cluster's metadata group)
-//! are done, so that no replica is created twice. Shard 0 has group 0 and the manifest, but each shard has its own log,
-//! so the shards must coordinate:
+//! New groups are ordered by entries of group 0, the cluster's metadata group. So that no replica is created twice, the
+//! node's *manifest* file stores the index of the last entry that was carried out. The manifest *covers* the creations
+//! up to that index.
+//!
+//! A replica may start only when its `created` record is durable in the log of its shard, and the durable manifest
+//! covers it. Shard 0 has group 0 and the manifest, but each shard has its own log, so the shards must coordinate:
 //!
 //! ```text
 //!   shard 0   Create ──┐                        ┌──> writes the manifest ── CreationsRecorded ──┐
 //!   sibling            └──> writes its log ── CreationsLogged                                   └──> replicas start
 //! ```
 //!
-//! The manifest covers an entry of group 0 only when the records of all replicas that the entry created on this node
-//! are durable. If the process ends in between, the next process reads the creations from group 0 again, and does not
+//! One entry can create replicas on several shards, and the manifest is written only when all their records are
+//! durable. If the process ends before that, the next process reads the creations from group 0 again, and does not
 //! write existing records a second time.
 
 use crate::shard::parts::{Environment, SiblingMessage, SiblingPayload};

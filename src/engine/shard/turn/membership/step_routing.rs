@@ -18,8 +18,9 @@ use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::peer::{Hint, Step, StepWord, step_word, write_step_word};
 
 impl<S: Environment> Shard<S> {
-    /// Sends the messages that were queued in this turn (iteration of the event loop). If a message is for this node,
-    /// its response stays queued until the next turn, so that the exchange cannot keep a turn from ending.
+    /// Sends the messages that were queued in this turn (iteration of the event loop). A message for this node may
+    /// cause a response. That response stays queued until the next turn, so that the exchange cannot keep a turn from
+    /// ending.
     #[inline]
     pub(crate) fn flush_steps(&mut self) {
         if let Some(outgoing) = self.context.steps.take_outgoing() {
@@ -83,9 +84,9 @@ impl<S: Environment> Shard<S> {
             }
             StepWord::Step(step) => deliver_step(&mut self.groups, &mut self.context, from, step),
             StepWord::Noted(id, actual) => {
-                // Ignore group 0's acknowledgement of a report while the replica may have entries that another history
-                // of its group lacks. (Each forced recovery begins a new history.) Group 0 may later switch to that
-                // other history, which an operator may then drop.
+                // `Noted` is group 0's acknowledgement of a report. Ignore it while a forced recovery has left two
+                // conflicting versions (*histories*) of the group, and this replica may have entries that the other
+                // lacks. Group 0 may still switch to the other history.
                 if !self
                     .histories
                     .is_retained_after_conflict(&self.groups, &self.context, id)

@@ -2,8 +2,7 @@
 //!
 //! A removed replica may have been down during its removal, and silence from its group proves nothing. So a replica is
 //! deleted only when a leader sends a *proof*, which states that the group's committed configuration has no member on
-//! this node. The leader must belong to the replica's *history* (each forced recovery begins a new history), or to a
-//! later history that supersedes the replica.
+//! this node.
 //!
 //! ```text
 //!   the leader commits the removal ────────────────────────┐
@@ -15,12 +14,15 @@
 //! issued, and no replica up to that number is created here again. Otherwise a late message could recreate the replica,
 //! which would not remember its earlier votes and acknowledgements.
 //!
-//! If old copies of disks are restored, former members can form a quorum and elect their own leader, so none of them
-//! would ask. Leaders therefore ask too, after each new connection. A replica that has committed entries which its
-//! group lacks is not deleted, but set aside (kept on disk, inactive).
+//! Special cases:
 //!
-//! The replica of group 0, the cluster's metadata group, is never deleted in this way. The node needs it until the node
-//! has left the cluster.
+//! * When an operator forces a group to continue without its quorum, a new *history* of the group begins. A proof
+//!   counts only if it comes from the replica's own history, or from a later one that supersedes the replica.
+//! * Former members that are restored from old copies of their disks can elect their own leader, and then none of them
+//!   lacks one. So leaders ask for proofs too, after each new connection.
+//! * A replica that has committed entries which its group lacks is kept on disk, inactive.
+//! * The replica of group 0, the cluster's metadata group, is not deleted in this way. The node needs it until the node
+//!   has left the cluster.
 
 use crate::codes::Code;
 use crate::shard::parts::{Environment, Notice, PeerId};
@@ -45,8 +47,8 @@ const REMOVAL_QUERY_PAUSE_TICKS: u64 = 100;
 /// Maximum number of groups in one removal query. The other groups follow in later queries. The proofs for this many
 /// groups fit into one frame, however long their histories are.
 const REMOVAL_QUERY_GROUPS_MAX: usize = 128;
-/// Number of removal queries that include each group led here, after a peer has connected. One query is not enough,
-/// because the real leader may be elected only after the connection is made.
+/// How many removal queries include each group that this shard leads, after a peer has connected. One is not enough,
+/// because the peer may learn of the group's real leader only later.
 const LEADER_QUERY_ROUNDS: usize = 5;
 
 /// The tombstones of a shard, and the state of its removal queries.
@@ -57,7 +59,7 @@ pub(crate) struct Tombstones {
     unreported_count: usize,
     /// Whether `redirect_refusal` last returned `NotLeader` rather than `UnknownGroup`.
     last_was_not_leader: bool,
-    /// The number of removal queries that have included the groups led here, since a peer last connected.
+    /// How many removal queries have included this shard's leaders since a peer last connected.
     leader_query_count: usize,
 }
 
@@ -70,8 +72,10 @@ impl Tombstones {
         self.records.contains_key(&group)
     }
 
-    /// Returns whether a tombstone forbids the creation of `new_replica`. It does if it belongs to the same group, and
-    /// has either the same history and at least the same replica number, or a later history.
+    /// Returns whether a tombstone of the same group forbids the creation of `new_replica`. It does in two cases:
+    ///
+    /// * The tombstone has the same history, and an equal or greater replica number.
+    /// * The tombstone has a later history.
     pub(super) fn forbids(&self, new_replica: &NewReplica) -> bool {
         if mutant::is(Mutant::RemovedReturns) {
             return false;
@@ -311,11 +315,11 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// Returns the number of the local replica to which `proof` applies, or `None` if there is no such replica. The proof
-/// must be for the same group, and for the same history or a history that supersedes the replica.
+/// Returns the number of the local replica to which `proof` applies, or `None` if it applies to none. The caller
+/// deletes the replica only if that number is at most `proof.greatest`.
 ///
-/// The result is 0, which every proof covers, if a damaged replica has lost its number, or if an intact replica is
-/// superseded.
+/// Returns 0, which always passes that test, for a damaged replica that has lost its number, and for an intact replica
+/// that a later history supersedes.
 fn number_to_end<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

@@ -30,7 +30,7 @@ use std::collections::BTreeSet;
 
 /// The periodic work that one feature does for one group.
 pub(crate) trait Task {
-    /// Whether an idle group must not quiesce (suspend its heartbeats) while this task is due.
+    /// Whether this task, while it is due, keeps an idle group from suspending its heartbeats (quiescing).
     const PREVENTS_QUIESCENCE: bool = true;
 
     /// Returns whether the task has work. This must be cheap, because it may be called each time the group applies
@@ -152,8 +152,8 @@ impl HousekeepingQueue {
     }
 }
 
-/// Runs the tasks of all groups that are listed for visits at intervals, and of `holders`: the groups that keep the log
-/// from freeing a segment.
+/// Runs the tasks of all groups that are listed for visits at intervals, and also of the groups in `holders`. Those are
+/// the groups whose entries prevent the shard's log from freeing a segment.
 pub(crate) fn visit<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

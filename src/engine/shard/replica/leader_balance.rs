@@ -1,11 +1,11 @@
 //! Moves the leadership of each group to its *preferred leader*, so that the leaders of many groups are spread evenly
 //! over nodes and shards.
 //!
-//! * By default, a formula picks the preferred leader. It depends only on the group's id, its voters and their numbers
-//!   of shards, so all members agree on the result.
+//! * By default, a formula picks the preferred leader. It depends only on the group's id, its voters and the number of
+//!   shards on their nodes, so that the members compute the same result.
 //! * The formula spreads leaders evenly only while groups have their initial members. After replicas have moved,
-//!   `group rebalance` stores explicit choices in group 0, the metadata group of which every node has a replica. Such a
-//!   choice applies while the chosen node has a voter of the group.
+//!   `group rebalance` stores explicit choices in group 0, the metadata group. Such a choice applies while the chosen
+//!   node has a voter of the group.
 //! * In the first election of a group, the preferred leader campaigns first (`Replica::set_preferred_leader`).
 //! * Any voter can win later elections. Such a leader hands over to the preferred leader once the group has been stable
 //!   for a while:
@@ -16,10 +16,13 @@
 //!        └─ if leadership soon returns, the next wait is twice as long, and so on
 //! ```
 //!
-//! A transfer costs the group a new term, and a short time in which it accepts no proposals. So none is started while
-//! this node is stopping, or while the group's members are changing. Nor is one started if the preferred leader is
-//! behind, unresponsive, out of space or not applying entries, or if its node is draining or leaving. A leader that an
-//! operator has chosen keeps leading for its term.
+//! A transfer costs the group a new term, and a short time in which it accepts no proposals. So no transfer is started
+//! in these cases:
+//!
+//! * This node is stopping, or the group's members are changing.
+//! * The preferred leader is behind, unresponsive, out of space or not applying entries.
+//! * The preferred leader's node is draining or leaving.
+//! * An operator has chosen the current leader in this term.
 
 use crate::limits::{
     NOT_READY_RETRY_MS, REBALANCE_DOUBLINGS_MAX, REBALANCE_PAUSE_TICKS, REBALANCE_SCAN_GROUPS_MAX,
@@ -33,15 +36,17 @@ use margay_wire::admin::{GroupTransfer, Intent, Transferred};
 use margay_wire::refusal::Refusal;
 use std::sync::Arc;
 
-/// How long a new leader waits for reports from members that are building their machines or replaying the log. Such
-/// members report twice within this time.
+/// For this many ticks, a new leader may not know yet which members are still loading their state or replaying the log.
+/// Such members send two progress reports within this time.
 const REPORTS_WAIT_TICKS: u64 = 100;
 
 /// Tracks how long a replica has led in place of the preferred leader, and how long it must wait before it hands over.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tenure {
     elected_tick: u64,
+    /// The tick at which the current wait began.
     since_tick: u64,
+    /// The number of times that the wait has been doubled.
     doublings: u32,
     /// Whether an operator has chosen this replica as the leader.
     is_chosen: bool,
@@ -52,8 +57,8 @@ pub(crate) struct Tenure {
 impl Tenure {
     /// Starts the wait. Called when this replica becomes leader.
     ///
-    /// The wait returns to its initial length, unless leadership has come back soon after a handover. In that case the
-    /// preferred leader could not keep it, so the doubled wait still applies.
+    /// The wait is reset to its initial length, unless this replica handed over only recently. In that case the
+    /// preferred leader failed to keep the leadership, so the wait stays doubled.
     pub(crate) fn begin(&mut self, tick: u64, delay_ticks: u64) {
         let soon = 2 * self.wait_ticks(delay_ticks);
         if self
@@ -83,8 +88,7 @@ impl Tenure {
         delay_ticks << self.doublings
     }
 
-    /// Returns whether this leader was elected so recently that it may not know yet which members are building their
-    /// machines or replaying the log.
+    /// Returns whether this leader was elected less than `REPORTS_WAIT_TICKS` ago.
     pub(crate) const fn is_new(&self, tick: u64) -> bool {
         tick - self.elected_tick < REPORTS_WAIT_TICKS
     }
@@ -111,7 +115,7 @@ pub(crate) fn preferred_position(group: GroupId, voter_count: usize, shard_count
     sum % voter_count.max(1)
 }
 
-/// Returns the number of shards that the nodes of all voters have, or 1 if their numbers differ.
+/// Returns the number of shards per node, if it is the same for all voters, and otherwise 1.
 ///
 /// Also returns 1 while the group's version (`rules`) allows older binaries to take part. All members must compute the
 /// same preferred leader, because two replicas that prefer each other would hand leadership back and forth forever.

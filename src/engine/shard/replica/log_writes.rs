@@ -43,8 +43,8 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Called on each tick. Lets an idle log write a *witness*: a record which states that the earlier batches are
-    /// durable, so that recovery can recognise damage in them.
+    /// Called on each tick. Lets an idle log write a record which states that the earlier batches are durable. Recovery
+    /// can then distinguish damage in those batches from an interrupted write.
     pub(super) fn write_if_idle(&mut self) {
         if self.write_pacer.is_idle(self.hold_ns_max(), self.now_ns) {
             self.write_counted(|log| log.on_idle(Duration::from_nanos(TICK_NS)));

@@ -17,7 +17,8 @@ use zerocopy::IntoBytes;
 
 impl Group {
     /// Checks that the principal of `connection` may use the session of `client`. Returns the principal if it should
-    /// become the owner, because the session has no owner or is not open yet.
+    /// become the owner, because the session has no owner or is not open yet. Checks nothing if the connection has no
+    /// principal, or the group's version does not support owners.
     ///
     /// # Errors
     /// Fails if another principal owns the session, or if this replica has not yet applied an entry of the current
@@ -58,7 +59,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Refuses a new session if `owner` already has the most sessions that one principal may have in this group.
+    /// Refuses a new session if `owner` has reached the limit of sessions per principal in this group.
     pub(crate) fn check_share(&self, client: ClientId, owner: PrincipalId) -> Result<(), Refusal> {
         let host = &self.machine.host;
         let sessions_max = host.limits().sessions_max;

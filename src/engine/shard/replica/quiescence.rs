@@ -62,7 +62,8 @@ impl Group {
         let nodes: Vec<NodeId> = self.relied_on().map(|(_, node)| node).collect();
         let group = self.id();
         // A group may quiesce without a passive (non-voting) member that does not respond, but only if that member's
-        // node is disconnected. Otherwise no new connection would come to wake the group for that member.
+        // node is disconnected. The reconnection then wakes the group. If the node were still connected, nothing would
+        // wake the group for that member.
         let is_missed = |it: Member| {
             self.replica.is_absent_passive(it.number) && context.peers.is_up(it.node, group)
         };
@@ -161,8 +162,7 @@ impl Group {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();
         } else {
-            // Reply to the sender directly, because this replica may know no leader, for example just after it was
-            // excluded from voting (fenced).
+            // Reply to the sender directly, because this replica may know no leader.
             self.send_quiescence_to(context, from, node, RestSays::Wake);
         }
     }

@@ -38,8 +38,8 @@ impl Group {
             .map_err(|_| Refusal::StoppedMachine)
     }
 
-    /// Returns the oldest machine version among the log entries that the machine keeps as part of its state. The
-    /// entries that the newest checkpoint keeps count too, because a restart begins by loading them.
+    /// Returns the oldest machine version that applied any of the log entries which the machine keeps as part of its
+    /// state. The entries that the newest checkpoint refers to count too, because a restart loads them.
     pub(crate) fn oldest_live_version(&self) -> Option<u32> {
         let sets = self.machine.host.live().into_iter();
         let sets = sets.chain([self.kept.live_at_checkpoint()]);
@@ -47,8 +47,8 @@ impl Group {
         operations.map(|it| it.oldest_version).min()
     }
 
-    /// Returns a notice if the replica is healthy but cannot serve yet, because its machine is being rebuilt from the
-    /// entries that it keeps.
+    /// Returns a notice if the replica is healthy but cannot serve yet, because its machine is still reloading the log
+    /// entries that are part of its state.
     pub(crate) fn rebuild_notice(&self) -> Option<Notice> {
         (self.is_rebuilding() && self.machine.state.is_running()).then(|| Notice {
             code: Code::MemberBehind,

@@ -10,8 +10,9 @@ use crate::shard::replica::{ColdResult, Group, Groups, ShardContext, catch_up, q
 use crate::storage::Sequence;
 use margay_types::GroupId;
 
-/// Frees the slot of a finished read of entries, and offers the free slots to waiting reads: first to those for local
-/// machines, then to those for followers.
+/// Called when a read of entries from disk has finished. Such reads are limited to a number of *slots*. Frees that
+/// read's slot, and offers the free slots to waiting reads: first to those for local machines, then to those for
+/// followers.
 pub(crate) fn give_load_slots<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     for id in context.loads.end() {
         if let Some(group) = groups.get_mut(&id) {
@@ -24,8 +25,8 @@ pub(crate) fn give_load_slots<S: Environment>(groups: &mut Groups, context: &mut
 /// Lets the machines apply committed entries, until the budget of this turn is spent. Returns whether group 0 (the
 /// metadata group) was served.
 ///
-/// Groups that were not served come first in the next turn, before those that were served and have more to apply. So no
-/// group starves, and heartbeats are never delayed for long.
+/// The budget keeps applying from delaying heartbeats. Groups that were not served come first in the next turn, so that
+/// no group starves.
 pub(crate) fn apply_groups<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -143,8 +144,8 @@ impl<S: Environment> ShardContext<S> {
     /// Takes the next result of a background task. Returns `None` if there is none, or if the budget for applying is
     /// spent.
     ///
-    /// The budget is then renewed, so that entries read from disk have a budget of their own. Otherwise they would
-    /// starve the groups whose entries are in memory.
+    /// Whenever it returns `None`, it also renews the budget. So entries that were read from disk cannot use up the
+    /// budget of the groups whose entries are in memory.
     pub(crate) fn next_cold_result(&mut self) -> Option<ColdResult<S::Disk>> {
         if !self.budget.is_spent()
             && let Some(done) = self.cold.take()

@@ -1,12 +1,16 @@
 //! Tracks which shapes of state machines are in force. A *shape* describes the types that a machine serialises.
 //!
 //! A group records the shape of its machine, so that it can refuse a binary that would misread the stored bytes. When a
-//! new binary extends the types, the group must record the new shape before it admits the additions.
+//! new binary extends the types, the group must record the new shape before it accepts commands that use the
+//! extensions.
 //!
-//! A shape is *in force* once group 0, the cluster's metadata group, has stored its fingerprint in the list of machine
-//! versions. That happens when an operator finalizes an upgrade after all nodes have offered the shape, or when the
-//! machine's first keyspace is created. A leader whose binary has a shape that is in force appends it to its group's
-//! log.
+//! A shape is *in force* once group 0, the cluster's metadata group, has stored its fingerprint. That happens in two
+//! cases:
+//!
+//! * The machine's first keyspace is created.
+//! * An operator finalizes an upgrade, after all nodes have reported the same shape.
+//!
+//! If the shape in a leader's binary is in force and newer than the group's, the leader appends it to the group's log.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;

@@ -67,8 +67,8 @@ impl Task for Skips {
 pub(crate) struct AppendedSkips {
     /// The last callback for which this leader appended a skip.
     last: Option<Callback>,
-    /// A skip to append again once the machine has been restored. Applying a skip refreshes all sessions, whose
-    /// keep-alives could not be processed while the machine was stopped.
+    /// A skip that is appended a second time, once the machine has been restored. This is only for its side effect:
+    /// applying a skip refreshes the sessions, whose keep-alives could not be processed while the machine was stopped.
     repeat: Option<Callback>,
 }
 
@@ -80,7 +80,8 @@ impl AppendedSkips {
 }
 
 impl Group {
-    /// Returns the first callback that the stopped machine has run or failed at, although a committed entry skips it.
+    /// Returns the first callback that should have been skipped according to a committed entry, but that this machine
+    /// has executed, successfully or not. Returns `None` unless the machine has stopped at a callback.
     pub(crate) fn missed_skip(&self) -> Option<Callback> {
         let failed = self
             .machine

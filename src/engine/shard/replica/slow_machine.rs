@@ -1,9 +1,12 @@
-//! Reports a state machine that takes long to apply an entry. During that time, its core serves no other group.
+//! Reports a state machine that takes long to apply an entry. During that time, its CPU core serves no other group.
 //!
-//! There are two thresholds. An entry is *slow* from `SLOW_APPLY_NS` on. The first slow entry causes a line in the
-//! node's text log. `health` reports the problem only if more follow, because a single slow entry may be caused by
-//! other work on the computer. An entry that only exceeds the lower threshold, `BUDGET_NS`, causes a line if that
-//! happens repeatedly.
+//! There are two thresholds:
+//!
+//! * An entry that takes at least `SLOW_APPLY_NS` is *slow*. The first slow entry causes a line in the node's text log.
+//!   `health` reports the problem only if more follow, because other work on the computer can cause a single slow
+//!   entry.
+//! * An entry that reaches only the lower threshold, `BUDGET_NS`, is an *overrun*. Overruns cause a line if they
+//!   repeat.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::group::applying::keeping_entry;
@@ -12,20 +15,21 @@ use crate::storage::record::RecordView;
 use margay_machine::Input;
 use margay_raft::EntryKind;
 
-/// The time that applying one entry may take without being counted as an overrun.
+/// Applying one entry counts as an overrun if it takes at least this long.
 pub(crate) const BUDGET_NS: u64 = 1_000_000;
 
-/// The time from which applying one entry counts as slow.
+/// Applying one entry counts as slow if it takes at least this long.
 pub(crate) const SLOW_APPLY_NS: u64 = 10_000_000;
 
 /// The length of the window in which slow entries are counted together. They cause only one line in the text log per
 /// window.
 const WINDOW_NS: u64 = 60_000_000_000;
 
-/// The number of slow entries in a window from which `health` reports them, until none has occurred for
-/// [`REASON_DURATION_NS`]. Also the number of overruns in a window that causes a line in the text log.
+/// This many slow entries in a window cause a warning in `health`. This many overruns in a window cause a line in the
+/// text log.
 const OCCURRENCES_MIN: u32 = 3;
 
+/// `health` shows its warning for this long after the last slow entry.
 const REASON_DURATION_NS: u64 = 10_000_000_000;
 
 /// The recent slow entries of one instance of a machine. Empty until the first slow entry.
@@ -45,6 +49,7 @@ pub(super) struct SlowMachine {
     since_ns: u64,
     last_ns: u64,
     times: u32,
+    /// The notice about the most recent slow entry.
     last: Notice,
 }
 

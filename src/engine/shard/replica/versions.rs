@@ -12,10 +12,11 @@
 //! ```
 //!
 //! Until the versions are raised, no new kind of record is written, so a node can go back to the previous binary.
-//! Before a node writes the first new record, it raises the format number in its manifest (the file that identifies its
-//! data directory). From then on, older binaries refuse the directory, with an error that says why. A follower that
-//! receives such a record too early refuses the entries, as if its disk were full, and requests the new manifest
-//! format.
+//! Before a node writes the first new record, it raises the format number in its *manifest*, the file that identifies
+//! its data directory. From then on, older binaries refuse the directory, with an error that says why.
+//!
+//! A follower may receive a new record before it has raised that number. It then refuses the entries, as if its disk
+//! were full, and starts to update its manifest.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;

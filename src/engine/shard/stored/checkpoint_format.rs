@@ -11,15 +11,15 @@ use margay_types::{Incarnation, Index, ReplicaNumber, Rules, Stamp};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// The format version of a stream whose group has no stamp. [`DecodedStream`] is the decoded form.
+/// The original format version. It is still written for groups without a stamp (see `FORMAT_WITH_STAMP`).
 const FORMAT: u16 = 1;
 
 /// The format version in which the group's stamp follows the [`Preamble`]. A stamp distinguishes groups that have the
 /// same id.
 const FORMAT_WITH_STAMP: u16 = 2;
 
-/// The part of the stream before the host part. It repeats the `created` record, because the log may have freed that
-/// record by the time the stream is read.
+/// The part of the stream before the host part. It repeats the group's creation record, because the log may have freed
+/// that record by the time the stream is read.
 #[derive(Debug, Serialize, Deserialize)]
 struct Preamble {
     format: u16,

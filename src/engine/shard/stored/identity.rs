@@ -1,12 +1,16 @@
 //! Builds and decodes the `created` record, with which a replica begins in a shard's log.
 //!
-//! The record has everything that is needed to start the replica: its group, its keyspace, its state machine
-//! (*machine*), and the group's first members. Group 0, the cluster's metadata group, is created from the *genesis*,
-//! which lists the first nodes of the cluster. The first members of other groups are created by an entry of group 0.
-//! Later members are created by an *invitation* from their group's leader.
+//! The record names the replica's group, its keyspace, its state machine (*machine*), and the group's first members. It
+//! has one of these sources:
 //!
-//! Two more terms are used here. The *rules* are the version of the cluster, and the *first rules* are its oldest
-//! version. A *stamp* distinguishes groups that got the same id, which can happen after a forced recovery of group 0.
+//! * Group 0, the cluster's metadata group, is created from the *genesis*, which lists the first nodes of the cluster.
+//! * The first members of other groups are created by an entry of group 0.
+//! * Later members are created by an *invitation* from their group's leader.
+//!
+//! The *rules* are the version of the cluster, and the *first rules* are its oldest version.
+//!
+//! A *stamp* distinguishes groups that got the same id. That can happen if group 0 has lost entries in a forced
+//! recovery.
 
 use crate::storage::payload::CreatedRecord;
 use margay_machine::{Host, HostError, Limits, Registry, Settings};
@@ -50,13 +54,18 @@ pub(crate) struct Description {
     pub(crate) keyspace: String,
     /// The version of the machine that the group starts with.
     machine_version: u32,
-    /// The machine's options, for a group that was created under the first rules, and the genesis for group 0. For
-    /// other groups it is empty, or has the [`Seed`] of a group that is restored from a backup.
+    /// The meaning depends on the group:
+    ///
+    /// * Group 0: the encoded genesis.
+    /// * A group that was created under the first rules: the machine's options.
+    /// * A group that is restored from a backup: its [`Seed`].
+    /// * Any other group: empty.
     pub(crate) options: Vec<u8>,
     /// The group's initial Raft configuration, encoded by `Configuration::encode`.
     configuration: Vec<u8>,
-    /// The encoded `margay_machine::Settings` with which the group starts. `None` under the first rules. They are
-    /// stored after the postcard encoding. A checkpoint does not repeat them, because it contains its own settings.
+    /// The encoded `margay_machine::Settings` with which the group starts. They are stored after the postcard encoding.
+    /// `None` under the first rules. Also `None` in a description from a checkpoint, because a checkpoint has its own
+    /// settings.
     #[serde(skip)]
     pub(crate) settings: Option<Vec<u8>>,
     /// The stamp of the group. 0 for group 0, and under rules before [`Rules::HEALING`]. It is stored after the
@@ -101,8 +110,8 @@ impl Description {
     /// Fails if this binary cannot run the group's machine with these options or settings.
     pub(crate) fn host(&self, registry: &Registry, machine: &str) -> Result<Host, HostError> {
         match &self.settings {
-            // The first rules recorded no machine version. Other nodes may still run a binary of that time, which had
-            // only one version. That version is the oldest one that this binary supports.
+            // The first rules recorded no machine version. Other nodes may still run a binary of that time, which
+            // supports only one version of the machine. To match it, use the oldest version that this binary supports.
             None => {
                 let (oldest, _) = registry.versions(machine)?;
                 let limits = limits_of_first_rules();
@@ -153,7 +162,7 @@ impl Description {
         &self.keyspace
     }
 
-    /// Returns the options of the machine. For group 0, they are the genesis.
+    /// Returns the field `options`, whose meaning depends on the group. For group 0, it is the genesis.
     pub(crate) fn options(&self) -> &[u8] {
         &self.options
     }
@@ -262,7 +271,7 @@ impl NewReplica {
     }
 
     /// Returns the replica that a leader's invitation asks for. Returns `None` if the invitation cannot be decoded, or
-    /// if it asks for a first member, because only group 0 creates those.
+    /// if it asks for a first member, because those are not created by invitation.
     pub(crate) fn of_invitation(
         invitation: &Invitation<'_>,
         incarnation: Incarnation,

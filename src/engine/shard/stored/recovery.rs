@@ -47,7 +47,7 @@ pub enum ReplicaError {
     },
 }
 
-/// How much is stopped by a replica that cannot start.
+/// What fails if a replica cannot start: only the replica, or the whole node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FailureScope {
     /// Only this replica is stopped. The other replicas on the node do not depend on it.
@@ -59,9 +59,10 @@ enum FailureScope {
 impl ReplicaError {
     /// Returns whether this error stops only the replica, or the start of the node.
     ///
-    /// A replica that this binary cannot decode stops alone, and so does a replica with damaged records. There are two
-    /// exceptions, which both need a decision by the operator. A cluster of one node has no other copy of damaged data.
-    /// And a failed disk operation does not show that the replica is damaged.
+    /// Normally only the replica stops. In two cases the node fails to start, so that the operator can decide:
+    ///
+    /// * Data is damaged, and the cluster has no other node that could have a copy.
+    /// * A disk operation has failed, which does not prove that the replica is damaged.
     fn scope(&self, peers: Peers) -> FailureScope {
         match (self, peers) {
             (Self::Unreadable { .. }, Peers::Some | Peers::None)
@@ -93,6 +94,7 @@ pub struct RecoveredReplica {
     /// Whether `host` has only the first chunks, because there was no memory for the rest, or because the rest is read
     /// later.
     pub(crate) is_truncated: bool,
+    /// Whether the rest of the checkpoint is read, and the machine built, in the background after the start.
     pub(crate) is_built_later: bool,
     pub(crate) checkpoint_bytes: u64,
     pub(crate) log_time_max: LogTime,
@@ -230,11 +232,12 @@ enum ReadExtent {
 }
 
 impl ReadExtent {
-    /// Returns `Header` for a large checkpoint, whose state is then built after the start.
+    /// Returns `Header` for a large checkpoint, whose state is then built in the background after the start. Returns
+    /// `Full` otherwise, and in two more cases:
     ///
-    /// There are two exceptions. Group 0 is read in full, because the node can do nothing without it. A state that
-    /// cannot fit into memory is not scheduled for such a build, because it is loaded separately once there is memory
-    /// for it.
+    /// * The group is group 0, without which the node can do nothing.
+    /// * The state cannot fit into memory, so it must not be scheduled for a build. `read_stream` still reads only its
+    ///   header.
     fn of<D: Disk>(log: &Log<D>, found: &RecoveredGroup) -> Self {
         let bytes = found
             .checkpoint
@@ -347,7 +350,7 @@ impl BaseState {
     }
 
     /// Adds the group's initial settings, which a checkpoint leaves out, if the log still has the creation record. A
-    /// new member needs them if it is to apply the log from the first entry.
+    /// new member needs these settings in order to apply the log from the first entry.
     fn with_creation_settings(self, created: Option<&CreatedRecord>) -> Self {
         let description = created.and_then(|created| Description::decode(&created.description));
         match (created, description) {

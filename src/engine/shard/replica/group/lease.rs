@@ -27,8 +27,8 @@ use std::collections::VecDeque;
 /// The number of ticks by which a follower's election timeout may end early. Right after hearing from its leader, a
 /// follower may count three ticks at once: the current tick and two overdue ticks.
 const LEASE_EARLY_TICKS: u32 = 3;
-/// The maximum number of start times that a leader stores. They are spaced so that the lease of the oldest has ended by
-/// the time it is dropped.
+/// The maximum number of start times that a leader stores. The stored times are far enough apart that the oldest is
+/// dropped only after its lease has ended.
 /// Test: `many_rounds_share_few_starts_and_none_is_too_late`.
 const LEASE_STARTS_MAX: usize = 32;
 
@@ -40,8 +40,8 @@ pub(super) struct RoundStarts {
 }
 
 impl RoundStarts {
-    /// Records that the round `next` has not started before `now_ns`. To save space, rounds within `spacing_ns` share
-    /// the start time of the first of them.
+    /// Records `now_ns` as the earliest possible start of the round `next`. To save space, a round that starts within
+    /// `spacing_ns` of the last recorded time shares that time.
     fn note(&mut self, next: Round, now_ns: u64, spacing_ns: u64) {
         match self.starts.back_mut() {
             Some((round, at_ns)) if *round == next => *at_ns = now_ns,

@@ -141,8 +141,8 @@ impl Group {
     }
 
     /// Called when the machine has stopped. On a leader, the commands that wait for their entries are refused with
-    /// `StoppedMachine`. These entries may still be applied on other replicas, so the next leader of the group knows
-    /// their outcomes.
+    /// `StoppedMachine`. Other replicas may still apply these entries, so a client can learn the outcome from the next
+    /// leader.
     pub(crate) fn on_stopped<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -225,8 +225,8 @@ impl Group {
 
 impl<S: Environment> ShardContext<S> {
     /// Drops a host whose state takes about `bytes`, without blocking the shard for long. For a large state, this first
-    /// takes a frozen copy that shares the data. The copy then holds the last references, and is dropped on another
-    /// thread.
+    /// takes a snapshot that shares the host's data. Once the host is dropped, the snapshot holds the last references,
+    /// and it is dropped on another thread.
     pub(crate) fn drop_host(&mut self, mut host: Host, bytes: u64) {
         let frozen =
             (bytes >= INLINE_DROP_BYTES_MAX).then(|| (host.freeze(), host.live().cloned()));

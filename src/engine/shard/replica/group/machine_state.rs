@@ -9,9 +9,8 @@
 //!                                └─> Failed         until an operator skips the entry, or the leader sends its state
 //! ```
 //!
-//! *Kept entries* are log entries that a machine keeps as part of its state. After a restore from a checkpoint, the
-//! machine is *rebuilt* by passing these entries to it again. A rebuild is not a state of this enum, because it
-//! continues during `EntriesLost`.
+//! A machine may keep log entries as part of its state (*kept entries*). After a restore from a checkpoint, it must be
+//! given these entries again. `EntriesLost` means that some of them cannot be found.
 
 use crate::codes::Code;
 use crate::limits::NOT_READY_RETRY_MS;
@@ -37,8 +36,8 @@ pub(crate) enum MachineState {
 }
 
 impl MachineState {
-    /// Classifies a [`Stopped`]. That type is part of the released API and has no variants for these states, so this is
-    /// the only place that derives them from it.
+    /// Chooses the variant that fits `stopped`. [`Stopped`] is part of the released API and has no variants for these
+    /// states, so they are derived from its contents.
     pub(crate) fn of(stopped: Stopped) -> Self {
         match Box::new(stopped) {
             it if it.awaits_state() => Self::AwaitingState(it),

@@ -98,8 +98,8 @@ impl Routing<'_> {
         }
     }
 
-    /// Returns the node of a member, or of the most recent unknown sender. Always returns `None` if this replica is set
-    /// aside, which means that the cluster does not know its group and the replica must not communicate.
+    /// Returns the node of a member, or of the most recent unknown sender. Returns `None` if this replica is
+    /// quarantined (*set aside*) because the cluster does not know its group.
     pub(crate) fn node_of(&self, number: ReplicaNumber) -> Option<NodeId> {
         if self.stamps.is_aside() {
             return None;
@@ -151,9 +151,11 @@ impl Group {
         }
     }
 
-    /// Returns whether this replica may process a message that arrived from `node`. The message must be addressed to
-    /// this replica, and `node` must mean the same group by this group id (see `PeerStamps`). If the sender is a known
-    /// member, `node` must be that member's node.
+    /// Returns whether this replica may process a message that arrived from `node`. That requires:
+    ///
+    /// * The message is addressed to this replica.
+    /// * On `node`, the group id refers to the same group as here. Ids alone do not prove that; see `PeerStamps`.
+    /// * If the sender is a known member, `node` is that member's node.
     ///
     /// A replica that is behind may not know the sender yet. It then accepts the message, and remembers the sender's
     /// node for the response.

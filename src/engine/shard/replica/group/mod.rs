@@ -190,8 +190,8 @@ impl Group {
         context.deferred.forget(group);
     }
 
-    /// Quarantines this replica, because group 0, which has the cluster's metadata, does not know its group. The
-    /// replica keeps its data, but no longer communicates with peers or serves clients.
+    /// Quarantines this replica. Called when the cluster's metadata, which is stored in group 0, does not list the
+    /// replica's group. The replica keeps its data, but no longer communicates with peers or serves clients.
     pub(crate) fn set_aside<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.replica.leader().is_some() {
             self.step(context, Replica::resign);
@@ -221,8 +221,8 @@ impl Group {
         &self.replica.configuration().history
     }
 
-    /// Returns the applied index, together with the history of the last applied configuration. That may be an earlier
-    /// history than the replica's own, because a new replica also applies the entries from before a recovery.
+    /// Returns the applied index, together with the forced recoveries that the last applied configuration lists. That
+    /// list may be shorter than `history`, because a new replica also applies the entries from before a recovery.
     pub(crate) fn applied_revision(&self) -> Revision {
         let (_, configuration) = &self.machine.applied_configuration;
         Revision::new(
@@ -236,8 +236,8 @@ impl Group {
         self.load_state == LoadState::Loading
     }
 
-    /// Suspends applying if `is_rebuilding` is true, and allows it otherwise. A restored machine must not apply entries
-    /// during its rebuild, in which it gets back the old log entries that are part of its state.
+    /// Suspends applying if `is_rebuilding` is true, and allows it otherwise. A machine may keep old log entries as
+    /// part of its state. After a restore it is *rebuilt* from these entries, and must apply no new entries meanwhile.
     pub(crate) fn set_rebuilding(&mut self, is_rebuilding: bool) {
         self.load_state = match is_rebuilding {
             true => LoadState::Rebuilding,

@@ -10,8 +10,8 @@ use margay_machine::Host;
 use margay_machine::shared::{prefetch, prefetch_ends};
 use margay_types::GroupId;
 
-/// The number of groups from which a shard prefetches. Fewer groups stay in the cache, so prefetching would only cost
-/// instructions.
+/// A shard prefetches only if it has at least this many groups. Fewer groups stay in the cache, so prefetching would
+/// only cost instructions.
 const COLD_GROUPS_MIN: usize = 128;
 
 impl Group {
@@ -81,6 +81,7 @@ impl Groups {
         }
     }
 
+    /// Returns the group, or `None` if it does not exist or the shard has too few groups to prefetch.
     #[inline]
     fn cold_group(&self, id: GroupId) -> Option<&Group> {
         if self.len() < COLD_GROUPS_MIN {

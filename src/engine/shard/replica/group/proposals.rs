@@ -72,8 +72,8 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Handles a command of consistency level `None`, which has no session. Retries cannot be detected, so the command
-    /// is appended as often as it arrives.
+    /// Handles a command of consistency level `None`, which has no session. Retries cannot be detected, so each retry
+    /// is appended as a new command.
     pub(crate) fn try_sessionless_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -130,8 +130,9 @@ impl Leader<'_> {
         payload: &[u8],
     ) -> Result<(), Refusal> {
         // Check admission before the machine decodes the command, so that an overloaded leader is spared that work.
-        // `SKIP`, with which a client abandons a sequence number, gets the more lenient check, because it unblocks the
-        // commands that follow it.
+        //
+        // A client sends `SKIP` to abandon a sequence number. That unblocks its later commands, so `SKIP` gets the more
+        // lenient check.
         if header.operation == SKIP {
             self.admit_housekeeping(context, payload.len())?;
         } else {
@@ -157,9 +158,9 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Returns the kind of entry for a command, which depends on whether the machine may keep the entry as part of its
-    /// state. Refuses such a command if the group's version (its *rules*) is too old, because some members might be
-    /// unable to keep the entry.
+    /// Returns the kind of entry for a command. A machine may keep the entries of some operations as part of its state,
+    /// and these entries have a kind of their own. Such a command is refused while the group's version (its *rules*) is
+    /// too old, because some members might be unable to keep the entry.
     #[inline]
     fn kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
         let host = &self.machine.host;
@@ -182,8 +183,8 @@ impl Leader<'_> {
     }
 
     /// Works like `append_for`, for a command that needs `growth_bytes` of memory beyond its own size when it is
-    /// applied. Refuses the command if that memory is not available. While the command is in flight, the growth counts
-    /// towards its size.
+    /// applied. Refuses the command if that memory is not available. The growth is added to the size that is recorded
+    /// for the waiting command.
     #[inline(always)]
     fn append_with_growth<S: Environment>(
         &mut self,

@@ -1,26 +1,27 @@
 //! Accepts queries to the state machine, and determines which log index each answer must reflect.
 //!
 //! Queries do not go through the log, so a replica could answer from a state that is too old. Each query therefore
-//! waits until the machine has applied enough for its consistency level. Each level adds to the condition of the level
+//! waits until the machine has applied enough for its consistency level. Each row includes the conditions of the rows
 //! above it:
 //!
 //! ```text
-//!   Causal         the highest index that the client has seen is applied
-//!   Sequential     the session's earlier commands are applied
-//!   Linearizable   a commit index is applied that a quorum confirmed after the query arrived
+//!   level          what the machine must have applied
+//!   Causal         the highest index that the client has seen
+//!   Sequential     the session's earlier commands
+//!   Linearizable   a commit index that a quorum confirmed after the query arrived
 //! ```
 //!
-//! Any replica can answer at these levels. For `Linearizable`, a follower asks the leader for the index.
+//! Followers can answer at these levels too. For `Linearizable`, a follower asks the leader for the index.
 //! `BoundedLinearizable` works like `Linearizable`, except that a leader with a valid lease need not contact a quorum.
 //!
 //! A query may bound the staleness of its answer. It then needs an index that a quorum has confirmed within that time.
 //! If the replica knows no such index, it requests one as for a linearizable query, and later queries reuse it.
 //!
-//! A query may also wait for an entry that does not exist yet. It is then answered together with the next command, so a
-//! client can follow a machine's changes without polling and without events.
+//! A query may also wait for an entry that does not exist yet. It is answered when that entry is applied, so a client
+//! can follow a machine's changes by long polling.
 //!
-//! A query is answered from the current state as soon as its index is applied; see `reads`. A query that waits too long
-//! is refused, so that the client can try another node.
+//! `reads` holds the waiting queries, and answers them from the current state. A query that waits too long is refused,
+//! so that the client can try another node.
 
 use crate::limits::{
     LATER_QUERY_MS, MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS,
@@ -36,8 +37,8 @@ use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Identity, Query, QueryLevel};
 use margay_wire::refusal::Refusal;
 
-/// The nanoseconds on this node's clock that are allowed for each millisecond of a staleness bound. The missing tenth
-/// is a margin for a slow clock.
+/// Converts a staleness bound from milliseconds to nanoseconds. The factor is 10 % too small, as a margin in case this
+/// node's clock runs slow.
 const AGE_NS_PER_MS: u64 = 900_000;
 
 /// An additional requirement of a query, besides its consistency level.
@@ -219,8 +220,8 @@ impl Group {
         self.call_core(context, |core, effects| core.read(read, effects));
     }
 
-    /// Requests a read index again for the requests for the cluster map that found no leader. They are not answered
-    /// before their deadline, because a node that has just started knows no leader yet, and its map may be outdated.
+    /// Retries the requests for the cluster map that found no leader. They get the local map only at their deadline,
+    /// because a node that has just started knows no leader yet, and its map may be outdated.
     pub(super) fn retry_map_requests<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let waiting = std::mem::take(&mut self.reads.leaderless);
         if waiting.is_empty() {
@@ -241,8 +242,8 @@ impl Group {
         self.reads.end(self.head(), context);
     }
 
-    /// Called when the Raft core cannot provide a read index. Refuses the query, but keeps a request for the cluster
-    /// map for a retry.
+    /// Called when the Raft core cannot provide a read index. A query is refused. A request for the cluster map is kept
+    /// and retried later.
     pub(super) fn on_read_refused<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

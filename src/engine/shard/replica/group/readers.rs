@@ -79,8 +79,7 @@ impl Group {
         commit.number().saturating_sub(applied.number()) > READER_LAG_ENTRIES_MAX
     }
 
-    /// Returns the leader's commit index as last reported to this replica. It comes from the last heartbeat, or from a
-    /// later append whose commit index was beyond the local commit index.
+    /// Returns the leader's commit index, as last recorded by `on_leader_commit`.
     pub(crate) fn leader_commit(&self) -> Index {
         self.reads.leader_commit
     }

@@ -95,9 +95,10 @@ pub(crate) struct Reads {
     pub(super) leaderless: Vec<PendingQuery>,
     /// The total size of the payloads of all waiting queries.
     pub(super) bytes: usize,
+    /// The number of the last `ReadId` that was handed out.
     last: u64,
-    /// The leader's commit index as last reported to this replica. It comes from the last heartbeat, or from a later
-    /// append whose commit index was beyond the local commit index.
+    /// The leader's commit index as last reported to this replica. A heartbeat always updates it. An append updates it
+    /// only if its commit index is beyond the local commit index.
     pub(super) leader_commit: Index,
     /// The arrival time and the read index of the newest query that a quorum has confirmed. The state at that index
     /// includes everything that was committed by that time. This stays true whatever happens later, so queries with a
@@ -189,8 +190,9 @@ impl Reads {
         true
     }
 
-    /// Ends the wait for a later entry for the queries that have reached their deadline. They become ordinary queries
-    /// with the new deadline `deadline_ns`. Returns whether any query in `confirmed` was affected.
+    /// Handles the queries that wait for a later entry (see `PendingQuery::after`) and have reached their deadline.
+    /// They become ordinary queries with the new deadline `deadline_ns`. Returns whether any query in `confirmed` was
+    /// affected.
     fn end_waits(&mut self, now_ns: u64, deadline_ns: u64) -> bool {
         let is_over = |it: &PendingQuery| it.after.is_some() && it.deadline_ns <= now_ns;
         let plain = |it: &mut PendingQuery| (it.after, it.deadline_ns) = (None, deadline_ns);

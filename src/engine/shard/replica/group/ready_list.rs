@@ -139,8 +139,8 @@ impl Group {
         self.ready_flags.applies = false;
     }
 
-    /// Adds the group to the lists that the effects of an input, or unsent messages of the Raft core, require. Returns
-    /// whether the group has to send.
+    /// Adds the group to the send list, the apply list or both, depending on `effects` and on whether the Raft core has
+    /// unsent messages. Returns whether the group has to send.
     pub(super) fn schedule_for_effects<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -17,8 +17,8 @@ use margay_wire::refusal::Refusal;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-/// After a renewal, the next refresh entry is due `timeout / REFRESH_PARTS` after the previous refresh, where `timeout`
-/// is the session's. So all renewals of a group in that interval share one entry.
+/// A renewal makes a refresh entry due, but no sooner than the session's timeout divided by this number after the
+/// previous refresh. So the renewals that arrive in that interval share one entry.
 const REFRESH_PARTS: u64 = 4;
 /// The divisor that replaces `REFRESH_PARTS` if the client marks its renewal as urgent.
 const URGENT_REFRESH_PARTS: u64 = 20;
@@ -26,10 +26,10 @@ const URGENT_REFRESH_PARTS: u64 = 20;
 /// The renewals that wait on a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Renewals {
-    /// The waiting renewals of each session, oldest first. Each has the earliest log time at which a refresh of the
-    /// session confirms it.
+    /// The waiting renewals of each session, oldest first. A renewal is confirmed once its session has been refreshed
+    /// at or after the log time that is stored with it.
     waiting: BTreeMap<SessionId, SmallVec<[(LogTime, Requester); WAITING_RENEWALS_MAX]>>,
-    /// The log time at which this leader last collected the keep-alives for a refresh entry.
+    /// The log time at which this leader last prepared a refresh entry.
     refreshed: Option<LogTime>,
 }
 

@@ -33,11 +33,11 @@ const NOT_READY: Refusal = Refusal::NotReady {
 };
 
 /// A new leader counts as late if it applies the first entry of its term more than this long after appending it. The
-/// value is a quarter of the shortest session timeout, which is the margin that clients leave.
+/// value is a quarter of the shortest session timeout.
 const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
 
-/// The grace period in which a new leader expires no session. Elections extend a session only up to a limit, and the
-/// previous leader may have used up that extension while the client could not reach it.
+/// The grace period in which a new leader expires no session. An election extends each session, but the total extension
+/// is limited. After several elections in a row, a client might otherwise have no time left to reach the new leader.
 const TERM_GRACE_NS: u64 = 500_000_000;
 
 impl Group {
@@ -217,8 +217,8 @@ impl Group {
         }
     }
 
-    /// Schedules the group's periodic work: the next session refresh, session expiry or timer, and a visit if another
-    /// task is due.
+    /// Schedules the next session refresh, session expiry or timer. Also schedules the group's other periodic tasks, if
+    /// one is due.
     pub(crate) fn schedule_housekeeping<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if std::mem::take(&mut self.machine.are_sessions_dirty) {
             let at = self.sessions_due(context.observed.ns());
@@ -232,8 +232,8 @@ impl Group {
         self.schedule_visit(context);
     }
 
-    /// Returns whether this replica is a serving leader that may append a housekeeping entry, such as an expiry. It may
-    /// not while the previous housekeeping entry is unapplied, because the outcome of that entry is not known yet.
+    /// Returns whether this replica is a serving leader that may append a housekeeping entry, such as an expiry.
+    /// Returns `false` while the previous housekeeping entry is unapplied, because its outcome is not known yet.
     pub(crate) fn may_maintain(&self) -> bool {
         let applied = self.machine.host.applied_index();
         let is_free = |state: &LeaderState| state.housekeeping <= applied;
@@ -382,9 +382,9 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Called when the first entry of this leader's term is applied. That entry has extended all sessions, counting
-    /// from its own log time. If the leader first had to apply a long log, no client could attach meanwhile, so this
-    /// function records when serving really began.
+    /// Called when the first entry of this leader's term is applied. That entry extends the sessions, counting from the
+    /// time at which it was appended. But clients could not attach while the leader was still applying older entries.
+    /// If that took long, this function records when serving really began.
     pub(super) fn on_term_applied<S: Environment>(&mut self, context: &ShardContext<S>) {
         let now = self.state.clock.now(context.observed);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
@@ -455,8 +455,8 @@ impl Leader<'_> {
             self.state.refresh = index;
         }
         self.state.renewals.on_refresh(now);
-        // A session that a command has refreshed is not in the entry, so its renewals (requests for proof that it is
-        // alive) may already be confirmed.
+        // An applied command also refreshes its session, which is then left out of the refresh entry. So some renewals
+        // (requests for proof that a session is alive) may be answerable without that entry.
         self.answer_renewals(context);
         true
     }
@@ -469,7 +469,7 @@ impl Leader<'_> {
     }
 
     /// Appends a housekeeping entry, which is an entry that no client request waits for. Does nothing if the log has no
-    /// space or the append is refused. An expiry is then due again at the shard's next tick.
+    /// space or the append is refused. An expiry that was not appended stays due, and is retried.
     pub(crate) fn append_housekeeping<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -5,9 +5,14 @@
 //!
 //! A new leader continues from the log time of the last entry, so the time since that entry is lost when a leader
 //! fails. Frequent changes of leader could thus postpone a deadline forever. To prevent that, an idle leader also
-//! appends ticks while timers or sessions exist: one second after its election, then at doubling intervals, and before
-//! it transfers leadership. A leader that fails after its first second therefore loses at most half of the time for
-//! which it has led.
+//! appends ticks while timers or sessions exist:
+//!
+//! * one second after its election,
+//! * then at doubling intervals of up to a minute,
+//! * and before it transfers leadership.
+//!
+//! If these ticks are committed, a leader that fails after its first second loses at most half of the time for which it
+//! has led.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext};
@@ -55,9 +60,9 @@ impl Group {
             .then(|| last.plus_ns(led_ns.clamp(TICK_PAUSE_NS_MIN, TICK_PAUSE_NS_MAX)))
     }
 
-    /// Appends a tick if one is due. While disk space or memory is short, ticks for timers are held back like commands,
-    /// except for a ration that lets timers free space; see `cleanup`. The few ticks that only record the log time are
-    /// not rationed.
+    /// Appends a tick if one is due. While disk space or memory is short, ticks for timers are rate-limited. Some must
+    /// still pass, because timers may free space; see `cleanup`. The few ticks that only record the log time are exempt
+    /// from that limit.
     pub(super) fn append_due_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now = self.log_time_now(context);
         if self.tick_due().is_none_or(|due| Some(due) > now) {

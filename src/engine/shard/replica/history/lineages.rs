@@ -63,8 +63,8 @@ impl Group {
         stopped.is_some_and(|stopped| stopped.reason == StopReason::WentBack)
     }
 
-    /// Returns whether the replica still has to be marked as split because its log mixes two histories. That also
-    /// requires a cluster version (the *rules*) that supports this state.
+    /// Returns whether the replica's log mixes two histories, but the replica is not marked as split yet. Returns
+    /// `false` while the cluster version (the *rules*) is too old to support that mark.
     pub(crate) fn must_split<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.has_mixed_histories()
             && self.replica.standing() != Standing::Split
@@ -77,8 +77,8 @@ impl Group {
         }
     }
 
-    /// Asserts that the lineage matches this replica's log, and that the configuration lists no forced recovery that
-    /// the replica has not adopted.
+    /// Asserts that the lineage matches this replica's log. Also asserts that the replica has adopted each forced
+    /// recovery (a restart of the group without its quorum) that its configuration lists.
     pub(crate) fn check_lineage(&self) {
         let (group, number) = (self.id(), self.history_number());
         let later = self.history().recoveries_since(number).unwrap_or_default();

@@ -22,11 +22,11 @@ impl Group {
     }
 
     /// Called before the state of another member replaces the state of this replica's machine. Records a possible loss
-    /// if the machine had stopped.
+    /// if the machine had stopped, with two exceptions:
     ///
-    /// Nothing is recorded for the stop reason `Refused`, which covers cases such as a new replica that waits for its
-    /// first state. Nor is anything recorded if the state is replaced because an operator has had a failing callback
-    /// skipped.
+    /// * The stop reason is `Refused`. For example, a new replica that waits for its first state has that reason.
+    /// * An operator has told the group to skip a failing callback of the machine, and the state is replaced for that
+    ///   reason.
     pub(crate) fn note_state_replaced<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(stopped) = self.machine.state.stopped() else {
             return;

@@ -18,11 +18,12 @@ use margay_types::Index;
 use margay_wire::admin::RecoverStep;
 
 impl Group {
-    /// Returns whether this replica may take `step` in a recovery that gives up `entry`.
+    /// Returns whether this replica may take `step` in a recovery that gives up `entry`. It may not in these cases:
     ///
-    /// It may not if it still has the entry or a running machine that has applied the entry, or if it leads a member
-    /// that may have either. For the step `TakeOver`, this replica must also have asked all members for the entry
-    /// without success.
+    /// * This replica still has the entry, or a running machine that has applied it.
+    /// * This replica is the leader, and a responsive member with a running machine has replicated the log up to the
+    ///   entry.
+    /// * The step is `TakeOver`, and this replica has not yet asked all members for the entry without success.
     pub(crate) fn may_give_up_entry<S: Environment>(
         &self,
         context: &ShardContext<S>,

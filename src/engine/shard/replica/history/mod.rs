@@ -1,9 +1,13 @@
 //! Tracks which *history* of its group a replica belongs to.
 //!
 //! In a *forced recovery*, an operator lets a group continue from one replica, without a quorum. Committed entries may
-//! be lost, so replicas from before and after the recovery must not be mixed. A history is the list of a group's forced
-//! recoveries, and is stored in the Raft configuration. A *descendant* of a history is a longer list that begins with
-//! it. Each history also has a number, which a replica knows from its creation, even before it has received the list.
+//! be lost, so replicas from before and after the recovery must not be mixed.
+//!
+//! A history is the list of a group's forced recoveries, and is stored in the Raft configuration. A *descendant* of a
+//! history is a longer list that begins with it.
+//!
+//! Each history also has a number. A new replica knows that number from the start, but learns the list only when it
+//! receives the configuration.
 //!
 //! ```text
 //!   lineages       detects logs that have diverged
@@ -11,8 +15,7 @@
 //!   losses         reports possible data losses until an operator acknowledges them
 //! ```
 //!
-//! Invariant: the configuration of a replica never lists a later recovery than the last recovery that the replica has
-//! adopted.
+//! Invariant: a replica has adopted every recovery that its configuration lists (see `adopt_history`).
 
 pub(crate) mod lineages;
 mod losses;

@@ -1,11 +1,9 @@
 //! Records the commands of operators: who requested what, and with which outcome. A command gets a line in the node's
 //! log, and an audit record.
 //!
-//! If each request handler had to log its own commands, some would forget to. So every operator request passes through
+//! If each request handler had to log its own commands, some would forget to. So an operator's request passes through
 //! this file before its handler gets it, and a *tap* on the shard's outbox copies the response as it leaves. The line
 //! is written once the response is known, or after a timeout.
-//!
-//! A *principal* is the authenticated identity of a client.
 
 use crate::codes::Code;
 use crate::limits::{
@@ -24,14 +22,18 @@ use margay_wire::refusal::Refusal;
 #[derive(Debug)]
 struct PendingCommand {
     request: TappedRequest,
+    /// The client's network address.
     from: String,
+    /// The client's authenticated identity, if it has one.
     principal: Option<String>,
+    /// The wall-clock time of the request. Without it, the command gets no audit record.
     date_ms: Option<u64>,
     wording: Wording,
     since_ns: u64,
-    /// Whether the command comes from a principal whose roles are checked, and was accepted without an immediate
-    /// response. A later refusal may then belong to another request with the same id. So such a command gets its line
-    /// even if the refusal only asks for a retry.
+    /// Whether the command gets a line even for a refusal that only asks for a retry, which normally gets none.
+    ///
+    /// Set if the client is subject to access control, and the handler did not respond at once. A later refusal may
+    /// then belong to another request with the same id, and must not hide this command.
     must_log_any_refusal: bool,
 }
 
@@ -50,8 +52,8 @@ pub(super) struct CommandJournal {
     /// The commands that were appended to the Raft log, but were answered with `NotReady`. If the operator retries such
     /// a command, the retry provides the outcome.
     proposed: Vec<PendingCommand>,
-    /// A summary of the last line without the client's port, and the time of that line. It is used to suppress
-    /// duplicates, because a subcommand that waits for a result repeats its request on new connections.
+    /// A summary of the last line, without the client's port, and the time of that line. Used to suppress duplicates:
+    /// the command-line tool may repeat a request on new connections while it waits for a result.
     last: Option<(String, u64)>,
 }
 
@@ -92,8 +94,8 @@ pub(crate) fn note_command<S: Environment>(
     });
 }
 
-/// Called after the handler of the request `to` has returned. Sets `must_log_any_refusal` if the request is a tracked
-/// command that qualifies for it.
+/// Called after the handler of the request `to` has returned. Sets `must_log_any_refusal` if the client is subject to
+/// access control and has got no response yet.
 pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, to: Requester) {
     let request = (to.connection, to.request);
     let is_limited = context
@@ -140,8 +142,8 @@ pub(crate) fn has_commands_to_record<S: Environment>(context: &ShardContext<S>) 
     waiting.any(|it| it.date_ms.is_some() && context.outbox.taps.is_answered(it.request))
 }
 
-/// Returns whether the written and the waiting commands together take up at least half of the lines that the rate limit
-/// allows in the current window.
+/// Returns whether commands use at least half of the rate limit of the node's log in the current window. This counts
+/// both the lines that were written and the commands that still wait.
 pub(crate) fn has_many_commands<S: Environment>(context: &ShardContext<S>) -> bool {
     let journal = &context.journal;
     let written = journal.lines.written(Code::OperatorCommand);

@@ -3,9 +3,9 @@
 //! One failure can affect thousands of groups. So changes are collected for a second, and the same change in many
 //! groups becomes one line.
 //!
-//! Every replica reports changes of leader, because a leader that has crashed cannot. Changes of members and versions
-//! are reported only by the leader, and only for entries that its log did not have at startup. So neither a restart nor
-//! a replica that catches up reports them again.
+//! Every replica reports changes of leader, because a crashed leader cannot report its own loss. Changes of members and
+//! versions are reported only by the leader, and only for entries that its log did not have at startup. This keeps a
+//! restart, or a follower that catches up, from reporting them again.
 
 use crate::codes::Code;
 use crate::limits::JOURNAL_SUMMARIES_MAX;

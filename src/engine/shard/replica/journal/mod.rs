@@ -46,7 +46,7 @@ pub(crate) struct Journal {
     commands: CommandJournal,
 }
 
-/// Whether `write` may hold back lines that are not due yet.
+/// Tells `write` whether to write only the lines that are due, or all pending lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FlushMode {
     Periodic,

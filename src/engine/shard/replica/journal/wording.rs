@@ -1,8 +1,8 @@
 //! Describes operator requests and their responses in words, for the node's log and the audit records.
 //!
-//! Every request gets a description, unless `wording_of` excludes it because it changes nothing or is only one step of
-//! a larger operation. A request that `wording_of` does not list is described by the name of its variant, so that it
-//! cannot go unlogged.
+//! `wording_of` excludes some requests, such as those that change nothing or are only one step of a larger operation. A
+//! request that it does not mention at all is described by the name of its variant, so that a new kind of request is
+//! logged by default.
 
 use crate::shard::parts::node_states::NodeStates;
 use margay_types::{GroupId, Incarnation, NodeId};
@@ -32,7 +32,7 @@ impl Wording {
         Self { text, outcome }
     }
 
-    /// Creates the wording for a request that has succeeded unless it is refused.
+    /// Creates the wording for a request whose outcome is always described as "done", unless it is refused.
     fn plain(text: String) -> Self {
         let outcome = |_: &[u8]| Some("done".to_owned());
         Self { text, outcome }

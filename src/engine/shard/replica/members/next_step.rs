@@ -12,7 +12,7 @@
 //!    consensus. A majority of the resulting voters must be up to date. A leader that is to leave first transfers its
 //!    leadership.
 //!
-//! No voter is removed before the learner that takes its place has caught up.
+//! Leaving voters that have stopped responding may be removed earlier; see `voter_step`.
 
 use margay_raft::configuration::{MEMBERS_MAX, VOTERS_MAX};
 use margay_raft::{Configuration, LearnerIntent, Member, TargetMembers};
@@ -35,7 +35,7 @@ pub(super) enum Fitness {
 pub(super) enum NextStep {
     /// Do nothing, because the members are as requested.
     Done,
-    /// Wait. The `Hold` gives the reason if the obstacle may not go away by itself.
+    /// Wait. If the obstacle may not go away by itself, the `Hold` names it.
     Wait(Option<Hold>),
     /// Change the configuration to these members.
     Change(TargetMembers),
@@ -97,8 +97,8 @@ impl StepPlanner<'_> {
         (self.fitness)(member) == fitness
     }
 
-    /// Returns the member on `node` that is or has been a voter. If the node has a learner, only that learner is
-    /// considered. Unlike other learners, a member that has voted must not be created again under the same number.
+    /// Returns the learner on `node` if it is a demoted voter. If the node has no learner, returns its voter, if any.
+    /// These members may have voted, so they must not be created again under the same replica number.
     fn voter_or_demoted_at(&self, node: NodeId) -> Option<Member> {
         let has_voted =
             |it: &Member| self.configuration.intent_of(it.number) == Some(LearnerIntent::Demoted);
@@ -168,8 +168,8 @@ impl StepPlanner<'_> {
             target.remove(old.number);
         }
         target.set_voter(ready);
-        // A forced recovery (an operator lets the group continue without its quorum) in the middle of a change may
-        // leave more replacements than the limit of voters allows.
+        // A forced recovery lets a group continue without its quorum. If that happens in the middle of a change, there
+        // may be more replacements than the limit of voters allows.
         (target.voters.len() <= VOTERS_MAX).then_some(NextStep::Change(target))
     }
 
@@ -200,8 +200,8 @@ impl StepPlanner<'_> {
             return self.joint_step(request, &ready[..count], &leaving[..count]);
         }
         match self.joint_step(request, &ready, &leaving) {
-            // A voter that has lost data counts again only after it has heard from all other voters. So the silent
-            // voters must be removed first.
+            // A voter that has lost data counts as up to date only after it has heard from all other voters. A silent
+            // voter would prevent that, so remove the silent voters first.
             NextStep::Wait(Some(Hold::NoQuorum { .. })) if silent > 0 => {
                 self.joint_step(request, &[], &leaving[..silent])
             }

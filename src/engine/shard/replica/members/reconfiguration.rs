@@ -45,8 +45,8 @@ pub(crate) struct Reconfiguration(Option<Box<MembershipChange>>);
 #[derive(Debug, Default)]
 struct MembershipChange {
     request: Option<Wishes>,
-    /// The tick at which the request arrived. For a node that the request lists in `renew`, earlier responses are
-    /// ignored, because they may have come from the node's lost data directory.
+    /// The tick at which the request arrived. The request's `renew` lists nodes that may have lost their data
+    /// directory. Responses from these nodes before this tick are ignored.
     requested_tick: u64,
     /// Whether group 0 still has to acknowledge the current configuration.
     is_unacknowledged: bool,
@@ -108,9 +108,9 @@ impl Group {
             .hurry(id, context.alarms.tick() + CHANGE_HURRY_TICKS);
     }
 
-    /// Called when the node of `members` is connected again. If one of them is a passive member (a non-voting replica
-    /// that serves reads), the leader lets invitations be sent again, because that replica may still have to be
-    /// created.
+    /// Called when the node that has the replicas `members` is connected again. A passive member (a non-voting replica
+    /// that serves reads) may still have to be created there. So if `members` includes one, the leader allows
+    /// invitations to be sent again.
     pub(crate) fn on_members_reconnected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -291,8 +291,8 @@ impl Leader<'_> {
         let is_current = match self.id() {
             // This replica is itself the leader of group 0, so a request from another node comes from a deposed leader.
             GroupId::SYSTEM => from == context.node,
-            // A forced recovery of group 0 begins a new history of that group. Accept only requests from the history
-            // that this node knows, or from a continuation of it.
+            // A forced recovery (a restart without a quorum) of group 0 begins a new *history* of that group. Accept
+            // only requests from the history that this node knows, or from a continuation of it.
             _ if request.wanted_at.history.recoveries_since(own).is_none() => false,
             _ => match request.wanted_at.partial_cmp(taken) {
                 Some(order) => order.is_ge(),
@@ -343,9 +343,9 @@ impl Leader<'_> {
         former.dedup();
         former.iter().for_each(|it| self.send_proof(context, *it));
         let configuration = self.replica.configuration();
-        // Group 0 does not store the version of requests about itself. They come from this node, so they cannot arrive
-        // late. Storing the version would also append an entry to group 0, which would give the next request a newer
-        // version again.
+        // Group 0 can also be the subject of a request. Its configuration then does not store the request's version.
+        // That is unnecessary, because such requests come from this node and cannot arrive late. It would also loop:
+        // storing the version appends an entry to group 0, which gives the next request a newer version.
         if let Some(request) = request.as_mut().filter(|_| self.id() == GroupId::SYSTEM) {
             request.wanted_at = configuration.plan().wanted_at.clone();
         }
@@ -372,9 +372,8 @@ impl Leader<'_> {
             return Fitness::UpToDate;
         };
         let configuration = self.replica.configuration();
-        // Do not promote a learner whose state machine is not running, because it could not serve as a leader. The
-        // exceptions are that the leader's own machine has stopped too, or that the learner replaces the voter on its
-        // node.
+        // Do not promote a learner whose state machine is not running, because it could not serve as a leader. Promote
+        // it anyway if the leader's own machine has stopped too, or if the learner replaces the voter on its node.
         let runs = member.applies
             || self.machine.has_stopped()
             || configuration.intent_of(number).is_none();

@@ -44,8 +44,8 @@ impl Group {
     /// Returns whether this removed replica has committed entries that the rest of its group does not have.
     ///
     /// That is the case if its lineage (the terms of its committed entries) contradicts the lineage in `proof`. It is
-    /// also assumed if the replica leads as the only voter. An only voter cannot have missed its own removal, so its
-    /// disk must have been rolled back, even if the lineages agree.
+    /// also assumed if the replica leads as the sole voter. A sole voter would have had to commit its own removal, so
+    /// its disk must have been rolled back, even if the lineages agree.
     pub(crate) fn has_committed_separately(&self, proof: &Proof) -> bool {
         let lineage = Lineage::decode(&proof.lineage).unwrap_or_default();
         let own = self.replica.committed_lineage();

@@ -11,12 +11,11 @@
 //! 4. Once the new replica has caught up, one step of joint consensus moves the vote from the old replica to the new
 //!    replica.
 //!
-//! The configuration itself records that a replacement is in progress. Other learners have an *intent* (to vote later,
-//! or to stay passive), but a learner without an intent replaces the voter on its node. So any leader continues the
-//! replacement, whether or not the operator is still waiting. Otherwise a group could be left with a dead voter because
-//! an operator closed a terminal.
+//! An ordinary learner has an *intent*: to vote later, or to stay passive. A learner without an intent replaces the
+//! voter on its node. The configuration itself thus shows that a replacement is in progress, and any leader continues
+//! it. Otherwise a group could be left with a dead voter because an operator closed a terminal.
 //!
-//! If the old replica is itself a learner, it is replaced in a single step, and the new learner inherits its intent.
+//! If the old replica is itself a learner, it is replaced in a single step. The new learner inherits its intent.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::parts::Environment;
@@ -211,9 +210,12 @@ impl Leader<'_> {
         Ok(Plan::Begin(PendingReplacement { old, new }))
     }
 
-    /// Returns whether `exchange` waits for a newer replacement, although its own old voter has failed by now and its
-    /// new replica does not respond yet. It must then start again with the highest replica number, so that it goes
-    /// first.
+    /// Returns whether `exchange` must be restarted with the highest replica number, which gives it priority. That is
+    /// the case if all of these hold:
+    ///
+    /// * It waits for a newer replacement.
+    /// * Its new replica does not respond yet.
+    /// * Its old voter no longer counts for a quorum.
     fn must_go_first(&self, exchange: &PendingReplacement) -> bool {
         let is_lost = |old: Member| !self.counts_for_quorum(&old, Index::ZERO);
         is_overtaken(self.replica.configuration(), exchange.new.number)
@@ -399,8 +401,8 @@ impl Leader<'_> {
     /// sent only if the other voters form a quorum.
     fn invite<S: Environment>(&self, context: &mut ShardContext<S>, new: Member) {
         let node = new.node;
-        // Check the quorum again, and require the configuration entry. Another voter may have failed since the first
-        // check, and the old replica may have helped to commit that entry.
+        // Check the quorum again, because another voter may have failed since the first check. Count only voters that
+        // have the configuration entry, because the old replica may have helped to commit that entry.
         let (others, needed) = self.voters_without(node, self.replica.configuration_index());
         if others < needed && self.has_voter_at(node) {
             return;

@@ -1,9 +1,11 @@
 //! Makes sure that a replica only accepts messages from peers that mean the same group by its group id.
 //!
 //! Group 0, which has the cluster's metadata, assigns the ids. In a *forced recovery*, an operator lets a group
-//! continue without its quorum, which may lose entries. After a forced recovery of group 0, that group may assign an id
-//! again, so two different groups can have the same id. Each group therefore also has a *stamp*, which distinguishes
-//! them. Peers exchange the stamps of their common groups before any other message about these groups:
+//! continue without its quorum, which may lose entries. If group 0 loses entries that way, it may assign an id a second
+//! time.
+//!
+//! Each group therefore also has a *stamp*, which distinguishes groups with the same id. Peers exchange the stamps of
+//! their common groups, and a replica ignores a peer until their stamps match:
 //!
 //! ```text
 //!   a connection is established   both sides send the stamps of all common groups
@@ -13,8 +15,8 @@
 //! A group that was itself recovered also sends its *history*, the list of its forced recoveries. Its replicas accept
 //! messages only from the same history; see `forced_recovery`.
 //!
-//! Groups that were created before stamps existed have the stamp 0. The *rules* are the cluster version that is in
-//! force, which an upgrade raises.
+//! Stamps require a minimum cluster version (the code calls that version the *rules*). Groups that were created under
+//! an older version have the stamp 0. They trust a peer until it reports a mismatch, unless they were recovered.
 
 use crate::limits::STAMPS_PER_FRAME_MAX;
 use crate::shard::parts::{Environment, Notice, Outbox, PeerId};
@@ -146,8 +148,8 @@ impl Group {
     /// Returns whether `node`, whose message was not accepted, must be asked for its stamp. That is the case if it has
     /// not reported a stamp yet.
     ///
-    /// A replica of a recovered group also asks again after a mismatch, if the message is addressed to its own replica
-    /// number. A node that knows this number may have got a new replica since its last report.
+    /// A replica of a recovered group also asks a node that has reported a mismatch, if the message is addressed to
+    /// this replica's number. The node may have got a new replica since that report.
     pub(crate) fn must_ask(&self, envelope: &Envelope, node: NodeId) -> bool {
         let stamps = &self.stamps;
         let is_for_this = envelope.to == self.replica.number() && stamps.history != 0;
@@ -268,8 +270,8 @@ fn send_stamps<S: Environment>(
                 let _ = write_history(&mut frames, &history_message(group, asks));
             }
             Some(group) => stamps.push((*id, group.stamps.stamp())),
-            // The group has no running replica here. A damaged replica still sends its stamp, in order to learn the
-            // history of a leader that would replace it.
+            // The group has no running replica here. A damaged replica still sends its stamp. A leader that could
+            // replace it then responds with its history.
             None => {
                 let origin = damaged
                     .iter()

@@ -8,7 +8,7 @@
 //!   free space / size of the states
 //!   below 1.5     checkpoints are taken early, while they still fit
 //!   below 1.25    `health` reports a warning
-//!   below 1       with `log.reserve_checkpoints`, the log refuses ordinary commands (its soft mark)
+//!   below 1       if `log.reserve_checkpoints` is set, the log refuses ordinary commands
 //! ```
 
 use crate::codes::Code;
@@ -63,8 +63,9 @@ impl Headroom {
         self.free_bytes = Some(bytes);
     }
 
-    /// Returns the bytes that checkpoints can use before the log refuses commands, if that is less than `percent` of
-    /// the bytes they need. Returns `None` if the checkpoints fit into one segment, or if the log is already full.
+    /// Returns the space that is available for checkpoints, if it is less than `percent` percent of what they need.
+    /// Returns `None` otherwise. Also returns `None` if the checkpoints fit into one segment, the log is already full,
+    /// or the disk has not been measured.
     fn space_below<D: Disk>(&self, log: &Log<D>, percent: u64) -> Option<u64> {
         let space_bytes =
             disk::usable_bytes(self.free_bytes? + log.spare_bytes(), log.segment_bytes());

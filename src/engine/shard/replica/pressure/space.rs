@@ -7,8 +7,10 @@
 //! ```
 //!
 //! A log fills up in stages. At its *soft mark* it refuses ordinary commands, and at its *hard mark* it also refuses
-//! entries from leaders. Before version 2 of the cluster's rules, nodes do not exchange these reports, and a leader
-//! considers only its own log.
+//! entries from leaders.
+//!
+//! Nodes exchange these reports only from cluster version (*rules*) 2 on. Before that, a leader considers only its own
+//! shard.
 
 use crate::codes::Code;
 use crate::limits::{FULL_MEMORY_HAND_OVER_NS, RECENTLY_FULL_NS};
@@ -26,6 +28,7 @@ use margay_wire::peer::room;
 /// Whether a shard had log space and memory at the last check. Its peers are notified of each change.
 #[derive(Debug)]
 pub(crate) struct SpaceStatus {
+    /// Whether the log had space for ordinary commands.
     is_free: bool,
     has_memory: bool,
     /// When `is_free` or `has_memory` last changed.

@@ -38,10 +38,10 @@ use reserve::MemoryReserve;
 
 pub(crate) use unloading::ReloadState;
 
-/// A command is *heavy* if applying it takes at least the memory limit divided by this number.
+/// A command is *heavy* if the memory that it needs when applied is at least the memory limit divided by this number.
 const HEAVY_SHARE: u64 = 1_000;
-/// The memory limit divided by this number is the size from which a state counts as large. A state must also shrink by
-/// that much to be worth a new checkpoint.
+/// A state counts as large if it takes at least the memory limit divided by this number. Shrinking by the same amount
+/// makes a state worth a new checkpoint.
 const LARGE_STATE_DIVISOR: u64 = 20;
 
 /// A shard's view of the memory use of its process.
@@ -52,7 +52,7 @@ pub(crate) struct MemoryMonitor {
     usage: Option<MemoryUse>,
     /// The earliest tick at which the next state may be dropped. `None` unless memory is exhausted.
     unload_tick: Option<u64>,
-    /// Whether this shard leads a group in which fewer than a quorum have the state in memory.
+    /// Whether this shard leads a group in which fewer members than a quorum have the state in memory.
     has_too_few_holders: bool,
     /// The estimated memory of the last heavy command, and the ticks since that command was admitted.
     heavy: Option<(u64, u64)>,
@@ -100,8 +100,9 @@ impl MemoryMonitor {
             .is_some_and(|it| it.bytes_below(MEMORY_TIGHT_PERCENT) <= heavy_bytes)
     }
 
-    /// Returns whether to admit a command that will take `bytes` of memory beyond its own size. Near the full mark, a
-    /// heavy command is not admitted until the previous one has had time to show in the measurement.
+    /// Returns whether to admit a command that will take `bytes` of memory beyond its own size, and remembers an
+    /// admitted command if it is heavy. Near the full mark, a heavy command is not admitted until the previous one has
+    /// had time to show in the measurement.
     #[cold]
     pub(crate) fn admit_growth(&mut self, bytes: u64) -> bool {
         let Some(usage) = self
@@ -265,8 +266,8 @@ pub(crate) struct StateHolders {
     misses: u8,
     /// Whether the state is so large that a member frees much memory by dropping it.
     is_large: bool,
-    /// The members that were building their machines at the last check. They apply nothing, but have not dropped the
-    /// state.
+    /// The members that were still restoring their machines at the last check. They apply nothing, but have not dropped
+    /// the state.
     builders: Vec<ReplicaNumber>,
 }
 
@@ -355,11 +356,11 @@ pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardCo
     }
 }
 
-/// Reports this shard's largest states to the other shards, and drops its largest eligible state if the node's choice
-/// falls on this shard.
+/// Reports this shard's largest states to the other shards. From these reports, each shard computes which shard should
+/// drop a state. If that is this shard, drops its largest eligible state.
 ///
-/// That choice must have stood for `UNLOAD_TICKS`. The delay lets memory that another shard has just freed show in the
-/// measurement first.
+/// A state is dropped only after a delay of `UNLOAD_TICKS`. The delay lets memory that another shard has just freed
+/// show in the measurement first.
 fn unload_largest<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -445,8 +446,8 @@ fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, u
 impl Group {
     /// Returns whether this replica must pause while memory is exhausted.
     ///
-    /// A leader continues up to the critical mark, because some replica must serve the deletions that free memory. This
-    /// includes a new leader that is still loading its state, which takes a little more memory than holding the state.
+    /// A leader continues up to the critical mark, because some replica must serve the deletions that free memory. So
+    /// does a new leader that is still loading its state.
     pub(crate) fn must_wait_for_memory(&self, memory: &MemoryMonitor) -> bool {
         self.id() != GroupId::SYSTEM
             && (!self.is_leading() || memory.is_above(MEMORY_CRITICAL_PERCENT))

@@ -4,9 +4,9 @@
 //! when a lease with a million keys expires. So a machine can request a reserve. The reserve counts as used when the
 //! node decides whether its memory is full, so the node stops growing while that much memory is still free.
 //!
-//! A node whose memory is exhausted shrinks the caches of its logs before it drops any state. The caches are its safety
-//! margin for the buffers of a checkpoint, which on a small node are larger than the gap between two memory thresholds.
-//! So the memory that the caches gave up is added to the reserve, and states cannot grow into it.
+//! A node whose memory is exhausted shrinks the caches of its logs before it drops any state. That frees memory for the
+//! buffers of a checkpoint. If states then grew into the freed memory, there would be nothing to free the next time. So
+//! the memory that the caches gave up is added to the reserve.
 
 use crate::limits::{MemoryMark, RESERVE_TICKS, SHRINK_TICKS};
 use crate::shard::replica::{Group, Groups};

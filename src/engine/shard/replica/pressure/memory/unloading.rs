@@ -37,9 +37,9 @@ impl ReloadState {
         self.attempts.is_some()
     }
 
-    /// Records an attempt to load a state that was sent to this replica. Called when that state proved too large, or
-    /// was installed and may yet prove too large. A transfer that ends for another reason is not recorded, because it
-    /// says nothing about memory.
+    /// Records an attempt to load a state that was sent to this replica. Called when that state proved too large. Also
+    /// called when it was installed, because it may still prove too large afterwards. A transfer that ends for another
+    /// reason says nothing about memory, and is not recorded.
     pub(crate) fn on_offer_tried(&mut self, state_bytes: u64, free_bytes: u64, at_ns: u64) {
         if free_bytes < u64::MAX {
             LoadAttempt::new(state_bytes, free_bytes, at_ns)
@@ -55,7 +55,9 @@ struct ReloadAttempts {
     own: Option<LoadAttempt>,
     /// The latest attempt with a state that the leader offered.
     offered: Option<LoadAttempt>,
+    /// The earliest time at which the replica may read its own checkpoint again.
     retry_ns: u64,
+    /// Whether the replica's own checkpoint is being read.
     is_reading: bool,
 }
 
@@ -160,8 +162,8 @@ impl Group {
             || attempt.is_worth_trying(before.and_then(|it| it.own))
     }
 
-    /// Postpones reading the replica's own checkpoint. Called after such a read, and when the read would interfere with
-    /// receiving a state that the replica cannot do without.
+    /// Postpones reading the replica's own checkpoint. Called after such a read, and when a read would interfere with
+    /// receiving a needed state from another member.
     pub(crate) fn delay_reload<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(attempts) = &mut self.reload_state.attempts {
             attempts.retry_ns = context.now_ns + RELOAD_PAUSE_NS;
@@ -252,8 +254,8 @@ impl Group {
         let Some((host, configuration)) = base.filter(|(host, _)| host.stopped().is_none()) else {
             return;
         };
-        // If startup did not decode the checkpoint, its live set (the log entries that are part of its state) is not
-        // known yet.
+        // A state may refer to old log entries (its *live set*). If startup did not decode the checkpoint, that set is
+        // not known yet.
         self.on_live_set_found(context, Some(host.live().cloned().unwrap_or_default()));
         self.replace_host(context, host, configuration);
         self.resume_log_time(context);

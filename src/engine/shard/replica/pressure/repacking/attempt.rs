@@ -39,7 +39,9 @@ pub(super) struct RepackAttempt {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RepackAction {
     Wait,
+    /// Drop the machine now, and build it again.
     Drop,
+    /// Give up on this group for now.
     Skip,
 }
 
@@ -86,8 +88,8 @@ impl RepackAttempt {
         {
             return RepackAction::Skip;
         }
-        // The machine will go back to the checkpoint, but the applied configuration will not. So the checkpoint must
-        // include that configuration.
+        // Repacking resets the machine to the checkpoint, but keeps the applied configuration. So the checkpoint must
+        // already include that configuration.
         self.checkpoint_min = self
             .checkpoint_min
             .max(group.machine.applied_configuration.0);

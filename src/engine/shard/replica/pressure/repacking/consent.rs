@@ -19,7 +19,7 @@ pub(super) enum Consent {
     Refused,
 }
 
-/// Decides whether `member` may repack. Consent is given only if the group could also tolerate stopping that member.
+/// Decides whether `member` may repack. Consent requires a quorum of other members that are connected and up to date.
 ///
 /// Full memory on other members is no reason to refuse. The member keeps storing entries while it repacks, and the
 /// memory of the others is fragmented in the same way.
@@ -69,8 +69,8 @@ pub(super) fn decide<S: Environment>(
     }
 }
 
-/// Returns whether this replica's machine is running normally, and none of the data that is needed to build it again is
-/// known to be lost or damaged.
+/// Returns whether this replica's machine is running normally and could be built again. It could not if entries that it
+/// needs are known to be lost, or if the log has damaged segments.
 pub(super) fn serves<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
     group.machine.state.is_running()
         && !(group.is_set_aside()

@@ -8,11 +8,12 @@
 //!   take a checkpoint ─> verify it ─> get the leader's consent ─> drop the machine ─> build it ─> replay the log
 //! ```
 //!
-//! The replica votes and stores entries throughout. All replicas of a group have the same holes, so a leader consents
-//! to one member at a time. A leader hands leadership over before it repacks its own state.
+//! The replica votes and stores entries throughout. The replicas of a group apply the same deletions, so they tend to
+//! need repacking at the same time. A leader therefore consents to one member at a time. A leader hands leadership over
+//! before it repacks its own state.
 //!
-//! States share pages, so dropping one state may free no page. The thread that builds the state again may therefore
-//! allocate from the shard's holes, including those that the dropped state has just left.
+//! States share pages, so dropping one state may free no page. The thread that builds the state again is therefore
+//! allowed to allocate from the shard's holes, including those that the dropped state has just left.
 
 mod attempt;
 mod consent;
@@ -36,7 +37,8 @@ use std::collections::BTreeMap;
 pub(crate) struct Repacker {
     fragmentation: Fragmentation,
     pass: Option<RepackPass>,
-    /// The groups that the last pass had to skip, each with the lowest checkpoint index that it needs.
+    /// The groups that the last pass had to skip. The index is the oldest checkpoint from which the group may be built
+    /// again.
     skipped: BTreeMap<GroupId, Index>,
 }
 

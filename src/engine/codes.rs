@@ -264,8 +264,8 @@ codes! {
     /// The machine of a replica had stopped, and its state was replaced by that of another replica. No operator has
     /// acknowledged this yet.
     StateReplaced = 208, Done, "a stopped replica was refilled";
-    /// A replica deleted entries that may have been committed with an acknowledgement that another member has
-    /// forgotten.
+    /// A replica deleted entries that may have been committed. Another member may have acknowledged them, and then
+    /// forgotten that.
     CommandsMayBeLost = 209, Done, "answered commands may be lost";
     /// A replica has damaged records, or this binary cannot run it. The replica does not take part in its group.
     DamagedReplica = 210, Done, "a replica is damaged";
@@ -296,8 +296,8 @@ codes! {
     OtherHistory = 222, Done, "group 0 has another history";
     /// A keyspace was deleted, and its replicas on this node were removed.
     GroupsDeleted = 223, Done, "groups were deleted";
-    /// A group was recovered by force from a log that lacks entries of this replica. The replica is kept until an
-    /// operator drops it.
+    /// A forced recovery continued a group from a log that lacks some entries of this replica. The replica is kept
+    /// until an operator drops it.
     EntriesSetAside = 224, Done, "a replica has entries that its group lost";
     /// Two replicas of a group were recovered by force independently of each other, so the group has forked.
     GroupForked = 225, Done, "a group was recovered twice";
@@ -341,8 +341,8 @@ codes! {
     KeyspaceFull = 253, Done, "a keyspace is nearly full, or full";
     /// A node uses most of its memory.
     LittleMemory = 254, Done, "memory is getting short";
-    /// The memory of a node is nearly used up. A group refuses commands that grow its state while this node leads it,
-    /// or while it has no quorum with free memory.
+    /// The memory of a node is nearly used up. A group refuses commands that grow its state if this node leads it, or
+    /// if its members with free memory are no quorum.
     MemoryFull = 255, Done, "the memory is full";
     /// The machine of a replica is not loaded, because the node lacks the memory for its state.
     StateDoesNotFit = 256, Done, "a state does not fit into memory";

@@ -70,16 +70,18 @@ const _: () = assert!(
 pub const BATCH_BYTES_MAX: usize = 2 * MIB;
 /// Maximum size of a batch's directory (the list of its records). A batch is closed when its directory is full.
 pub const DIRECTORY_BYTES_MAX: usize = 32 * KIB;
-/// Number of head records that are added to one batch; the remaining heads go into later batches. A log with very many
-/// groups adds more per batch. A *head record* repeats the term, vote and log position of one group in each segment.
+/// Number of head records that are added to one batch; the remaining ones go into later batches. A log with very many
+/// groups adds more per batch.
+///
+/// A *head record* holds the term, vote and log position of one group. It is repeated in each segment.
 pub const HEADS_PER_BATCH_MIN: usize = 64;
 /// Maximum number of batches that one witness can report. A *witness* is a record that lists earlier batches as
 /// durable.
 ///
 /// The number allows for the maximum of writes in flight, plus one batch that holds only a witness. Recovery assumes
-/// that a crash can affect this many batches, whatever is configured.
+/// that a crash can affect this many batches, however many writes in flight are configured.
 pub const WITNESSED_BATCHES_MAX: usize = WRITES_IN_FLIGHT_MAX + 1;
-/// Idle time after an acknowledged batch, after which the log writes a batch that only records that batch as durable.
+/// When the log has been idle for this long after a durable batch, it writes a witness for that batch.
 pub const WITNESS_IDLE_MS: u64 = 5;
 /// Default number of durable writes in flight. A single write in flight costs the least processor time, because batches
 /// grow while they wait.
@@ -171,8 +173,8 @@ pub const CLUSTER_NAME_BYTES_MAX: usize = 64;
 // Filling and removing segments, in the background. A segment is filled with zeros before its first use, because the
 // first write to each part of a file costs an extra write in the file system.
 
-/// A log that is writing to an unfilled segment switches to a filled segment, if there is any, once it has used
-/// `1 / UNFILLED_SHARE` of the unfilled segment.
+/// A log may have to write to a segment that was not filled with zeros. Once it has used `1 / UNFILLED_SHARE` of that
+/// segment, it switches to a filled segment if there is one.
 pub const UNFILLED_SHARE: u64 = 16;
 /// When a log needs segments faster than they can be filled, filling stops until the log has taken this many more
 /// segments.
@@ -191,8 +193,8 @@ pub const SPARES_REVIEW_SEGMENTS: usize = 8;
 /// passes freed space on to the device, which does nothing else meanwhile. Freeing a whole segment at once would
 /// therefore delay durable writes.
 pub const REMOVE_BYTES: u64 = 256 * KIB as u64;
-/// The factor by which the pause between two pieces of a segment removal differs from [`FILL_PAUSE_MS`]. Normally the
-/// pause is multiplied by it, which frees 11 MB/s. When the space is needed urgently, the pause is divided by it, which
+/// A segment is removed in pieces, with pauses between them. A pause is normally [`FILL_PAUSE_MS`] multiplied by this
+/// factor, which frees 11 MB/s. When the space is needed urgently, it is `FILL_PAUSE_MS` divided by this factor, which
 /// frees 170 MB/s.
 /// Test: `spares_are_removed_slowly_unless_their_room_is_missed`.
 pub const REMOVE_PAUSES: u32 = 4;
@@ -215,8 +217,8 @@ pub const DEFERRED_BUILD_SHARE: u64 = 32;
 /// Size of the chunks in which a checkpoint is written and sent.
 pub const CHECKPOINT_CHUNK_BYTES: usize = 256 * KIB;
 const _: () = assert!(CHECKPOINT_CHUNK_BYTES + 4 * KIB <= RECORD_BYTES_MAX);
-/// A checkpoint is due when a group has appended this many bytes since its last checkpoint, and also at least
-/// [`CHECKPOINT_TRIGGER_FACTOR`] times the size of that checkpoint.
+/// Minimum number of bytes that a group appends before its next checkpoint is due. [`CHECKPOINT_TRIGGER_FACTOR`] and
+/// `CHECKPOINT_TRIGGER_BYTES_PER_SESSION` can raise this threshold.
 pub const CHECKPOINT_TRIGGER_BYTES: u64 = 64 * MIB as u64;
 /// A checkpoint is not due until a group has appended this multiple of the size of its last checkpoint, so larger
 /// states are written less often. See also [`CHECKPOINT_TRIGGER_BYTES`].
@@ -225,8 +227,8 @@ pub const CHECKPOINT_TRIGGER_FACTOR: u64 = 2;
 /// but slow to encode. [`SEGMENTS_BEFORE_CHECKPOINT`] still limits the size of the log.
 /// Test: `many_sessions_make_checkpoints_rarer`.
 pub const CHECKPOINT_TRIGGER_BYTES_PER_SESSION: u64 = 4 * KIB as u64;
-/// Maximum time for which a checkpoint that would only free disk space is postponed while the machine has overdue
-/// timers.
+/// A checkpoint that would only free disk space is postponed while the machine has overdue timers, but at most for this
+/// long.
 /// Test: `a_checkpoint_for_room_waits_a_while_for_a_backlog_of_timers`.
 pub const CHECKPOINT_DELAY_NS_MAX: u64 = 10_000_000_000;
 /// A checkpoint is not postponed for overdue timers once the log holds this many bytes of entries. This keeps the
@@ -320,8 +322,8 @@ pub const WAITING_READ_MS: u64 = 1_000;
 /// periodic work, before its client suspects that the node has failed.
 /// Test: `a_query_can_wait_for_the_next_entry`.
 pub const LATER_QUERY_MS: u64 = 100;
-/// Maximum number of committed entries that a follower may lack or not have applied while it serves reads. A follower
-/// that is further behind refuses its readers.
+/// Maximum number of committed entries that a follower has yet to apply while it serves reads. A follower that is
+/// further behind refuses its readers.
 /// Test: `a_follower_that_falls_far_behind_sends_its_readers_away`.
 pub const READER_LAG_ENTRIES_MAX: u64 = 65_536;
 /// Maximum number of waiting renewals of one session. A *renewal* is a keep-alive that is confirmed through the log. At
@@ -506,8 +508,8 @@ pub const STREAM_UNREADABLE_RETRY_NS: u64 = 60_000_000_000;
 /// A leader keeps a checkpoint, and the entries that follow it, for this long for a receiver that makes no progress.
 /// Test: `nobody_keeps_a_checkpoint_for_a_member_that_is_gone_again`.
 pub const STREAM_TIMEOUT_NS: u64 = 10_000_000_000;
-/// Before a leader offers its checkpoint, it waits for most voters to confirm that applying the log gave them the same
-/// results. After this long it offers the checkpoint anyway, because those voters may be down.
+/// Maximum time for which a leader holds back its checkpoint from a member. It first waits for most voters to confirm
+/// that they computed the same results from the log, but those voters may be down.
 /// Test: `a_wrong_state_and_its_copy_do_not_outvote_the_replica_that_is_right`.
 pub const STATE_CONFIRMATION_TIMEOUT_NS: u64 = 1_000_000_000;
 /// Initial backoff for a member that received a checkpoint, and then fell so far behind that it needs another

@@ -3,7 +3,8 @@
 //! *incarnation*.
 //!
 //! Before version 6 of the machine, a replacement is stored in `System::replacements`, where it overrides a node of the
-//! genesis (the cluster's initial configuration). Since version 6, a replacement changes the node table in `nodes`.
+//! genesis (the cluster's initial configuration). Since version 6, a replacement changes the node table, which has a
+//! row for each data directory. See the module `nodes`.
 
 use super::nodes::Table;
 use super::system::System;
@@ -13,7 +14,7 @@ use margay_wire::admin::system::{PlaceChange, Placed, Places};
 use margay_wire::admin::{CLUSTER_NODES_MAX, MapNode, NodeEnd, NodeRow, NodeState};
 
 impl System {
-    /// Overwrites each node in `nodes` with its replacement, if `replacements` has one.
+    /// Overwrites each node in `self.nodes` with its replacement, if `self.replacements` has one.
     pub(super) fn apply_replacements(&mut self) {
         for (_, placed) in self.replacements.iter() {
             let mut nodes = self.nodes.iter_mut();
@@ -23,8 +24,8 @@ impl System {
         }
     }
 
-    /// Builds the node table from the genesis and `replacements`. This table applies until the first change of the
-    /// nodes under version 6.
+    /// Builds the node table from the genesis and `self.replacements`. Used until version 6 or later first stores a
+    /// table.
     pub(super) fn table_from_replacements(&self) -> Table {
         let mut table = Table {
             changed: Index::ZERO,
@@ -47,8 +48,12 @@ impl System {
 
     /// Returns the node table in which the data directory `new` has taken over the number and the zone of `lost`.
     ///
-    /// Returns `None` if `lost` does not hold the number that `new` asks for, if `new` is already in the table, if
-    /// another live node has that number, or if the cluster is full.
+    /// Returns `None` in these cases:
+    ///
+    /// * `lost` does not hold the number that `new` asks for.
+    /// * `new` is already in the table.
+    /// * Another live node has that number.
+    /// * The cluster is full.
     fn table_with_replacement(
         &self,
         lost: Incarnation,

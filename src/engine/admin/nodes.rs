@@ -24,8 +24,8 @@ use margay_wire::admin::{
 use margay_wire::genesis::{SHARDS_MAX, check_address, check_name};
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of rows, chosen so that the table fits in one frame. Beyond it, the tombstone with the lowest
-/// node number is dropped. The node of a dropped tombstone is still refused, but is no longer instructed to exit.
+/// The maximum number of rows, chosen so that the table fits in one network frame. Beyond it, the tombstone with the
+/// lowest node number is dropped. If that node returns, it is still refused, but it is no longer told to exit.
 /// Test: `old_tombstones_make_room`.
 const ROWS_MAX: usize = 1024;
 
@@ -145,6 +145,7 @@ impl Table {
         }
     }
 
+    /// Returns the row of `node`. Fails if there is none, or if it is a tombstone.
     fn member(&mut self, node: Incarnation) -> Result<&mut NodeRow, NodeRefusal> {
         let row = self.row(node)?;
         if row.is_gone() {
@@ -215,8 +216,8 @@ impl Table {
         addresses.try_for_each(|new| self.require_free_address(&new.address, new.incarnation))
     }
 
-    /// Merges the rows that the surviving nodes know into the table, after a forced recovery of group 0. Then marks the
-    /// data directories in `lost` as given up.
+    /// Merges the rows that the surviving nodes know into the table, after a forced recovery of group 0 may have lost
+    /// changes. Then marks the data directories in `lost` as given up.
     ///
     /// Tombstones are merged first, so that a node that replaced another node finds its number free.
     fn merge(

@@ -3,11 +3,13 @@
 //!
 //! A placement has two parts. The *wanted* members are the nodes on which the group should have replicas. The *actual*
 //! members are those that the group's leader last reported. The leader of group 0 moves replicas until the two agree
-//! (see `shard::control::changes`). This file stores its decisions.
+//! (see `shard::control::changes`). This file stores that leader's decisions.
+//!
+//! A placement is *unconfirmed* if it may be out of date. The group is then asked for its real members before any
+//! replica moves.
 //!
 //! A group that was created before version 6 of the machine initially has no stored placement. Its first members then
-//! count as both wanted and actual, but as unconfirmed (`made_for` is `None`), so the group is asked for its real
-//! members before any replica moves. An upgrade to version 6 therefore needs no conversion of the state.
+//! serve as an unconfirmed placement, so an upgrade to version 6 needs no conversion of the state.
 
 use super::nodes::Table;
 use super::policies;
@@ -25,9 +27,11 @@ use serde::{Deserialize, Serialize};
 /// The part of group 0's state that holds the placements of the groups and the cluster-wide settings.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Placements {
+    /// The placement of each group, by group id.
     groups: shared::Map<u32, (Wanted, Actual)>,
     /// The index of the last entry that passed a node's number to a new data directory.
     replaced: Index,
+    /// The cluster-wide settings that have been set, by name.
     settings: shared::Map<String, u64>,
 }
 
@@ -102,7 +106,7 @@ impl System {
     }
 
     /// Stores the node table that the entry at `index` has produced. If a node's number has passed to a new data
-    /// directory, all replicas of that node are lost, so they are marked for renewal.
+    /// directory, all replicas of that node are lost, so they are marked to be created again.
     pub(super) fn change_table(&mut self, table: Table, index: Index) {
         let before = self.table().rows;
         let is_successor = |new: &&NodeRow| {
@@ -115,6 +119,8 @@ impl System {
         self.put_table(table);
     }
 
+    /// Adds `node` to `Wanted::renew`, the list of nodes that need a new replica, in group 0 and in each group that has
+    /// or wants a member there.
     fn renew_replicas(&mut self, node: NodeId, index: Index) {
         self.placements.replaced = index;
         for group in self.all_groups().collect::<Vec<_>>() {

@@ -1,10 +1,11 @@
-//! Stores the placement policies of groups: how many voters a group grows to, and which node should lead it. They are
-//! part of the state machine of group 0 (the metadata group).
+//! Stores the placement policies of groups in the state machine of group 0 (the metadata group). A group can have two:
 //!
-//! A group's list of wanted members does not show whether the group has one replica because an operator asked for one,
-//! or because the cluster had only one node. Only a group of the second kind may grow, so version 13 of the machine
-//! records the difference when a keyspace is created. The leader of group 0 acts on the policies: see
-//! `shard::control::changes`.
+//! * Its *replica target* is the number of voters to which it grows as nodes join.
+//! * Its *preferred leader* is the node that should lead it.
+//!
+//! A group may have a single replica because an operator asked for that, or because the cluster had only one node. It
+//! may grow only in the second case, so only then does it get a replica target. The leader of group 0 acts on the
+//! policies: see `shard::control::changes`.
 
 use super::system::System;
 use crate::limits::REPLICAS_DEFAULT;
@@ -20,6 +21,7 @@ pub(super) const VERSION: u32 = 13;
 /// The part of group 0's state from which [`Policies`] are read. Each map has at most one entry per group.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct StoredPolicies {
+    /// The index of the last entry that changed a policy.
     changed: Index,
     replica_targets: shared::Map<u32, u16>,
     preferred_leaders: shared::Map<u32, NodeId>,

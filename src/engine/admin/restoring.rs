@@ -1,9 +1,11 @@
 //! Creates keyspaces that are restored from a backup, in the state machine of group 0 (the metadata group).
 //!
-//! Each group for which the request names a state gets a *seed*: the hash of the state that it must wait for, and the
-//! era in which it then opens for clients. Any other group begins empty. The era is the high part of the group's serial
-//! numbers, such as fencing tokens and the versions of keys. Group 0 does not track the progress of a restore, because
-//! only the groups themselves know it.
+//! A group hands out serial numbers, such as fencing tokens and the versions of keys. The high part of these numbers is
+//! the *era*. A restored keyspace opens for clients in a later era, so that its numbers stay above the earlier ones.
+//!
+//! The request names the backed-up state of each group by its hash. That hash and the era form the group's *seed*, and
+//! the group waits until it receives that state. A group without a named state begins empty. Group 0 does not track the
+//! progress of a restore, because only the groups themselves know it.
 
 use super::eras;
 use super::keyspace_creation::KeyDistribution;
@@ -19,9 +21,10 @@ fn keys_of(restore: &KeyspaceRestore) -> KeyDistribution {
 }
 
 impl System {
-    /// Returns the answer to a request whose keyspace name is taken, or `None` if the name is free. The answer is
-    /// `Existed`, which lets the request resume an earlier restore, only if the existing keyspace satisfies the
-    /// request: in its states, its era, its distribution of keys and its number of replicas.
+    /// Returns the answer to a request whose keyspace name is taken, or `None` if the name is free.
+    ///
+    /// The answer `Existed` lets the request resume an earlier restore. It is given only if the existing keyspace
+    /// satisfies the request in its states, its era, its distribution of keys and its number of replicas.
     fn answer_if_taken(&self, restore: &KeyspaceRestore) -> Option<KeyspaceRestored> {
         let asked = &restore.asked;
         let known = self.keyspaces.get(&asked.name)?;
@@ -58,8 +61,8 @@ impl System {
     /// Returns the era in which a restored keyspace opens for clients.
     ///
     /// Any other keyspace, existing or deleted, may stem from the same backup, so the era is above the eras of all of
-    /// them. The exception is `restore.beside`: keyspaces that one command restores are known to have different
-    /// sources, so they may share an era.
+    /// them. The exception is the keyspace named in `restore.beside`, which the same command has restored. It is known
+    /// to have a different source, so the two may share an era.
     ///
     /// Before it opens, the keyspace runs in the preceding `CLOSED_ERAS` eras. Those may overlap with the eras of other
     /// keyspaces, because no client gets a fencing token in them.

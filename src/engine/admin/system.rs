@@ -77,19 +77,22 @@ pub struct System {
     /// The options and settings with which each keyspace was created, by name. Keyspaces that version 1 created have no
     /// entry.
     pub(super) creation_settings: shared::Map<String, CreationSettings>,
-    /// The version that all nodes support of each machine that keyspaces use, by the machine's name.
+    /// For each state machine that keyspaces use, by name: the version that all nodes support.
     pub(super) machines: shared::Map<String, u32>,
     /// The assignment of slots to groups for each keyspace, by name. A keyspace that stores all keys in its first group
     /// has no entry.
     pub(super) slots: shared::Map<String, Slots>,
     /// The stamp of each keyspace's groups, by the keyspace's name. Keyspaces from before version 4 have no entry.
     pub(super) stamps: shared::Map<String, Stamp>,
+    /// The records of deleted keyspaces.
     pub(super) deletions: Deletions,
+    /// The data that keeps the fencing tokens of a re-created keyspace above the earlier ones.
     pub(super) eras: Eras,
     /// The nodes whose original data directory was replaced before version 6, by node number. Later replacements are in
     /// `table`.
     pub(super) replacements: shared::Map<u16, Placed>,
     pub(super) placements: Placements,
+    /// The roles that users have been granted.
     pub(super) grants: Grants,
     pub(super) audit: Audit,
     pub(super) backup_times: BackupTimes,

@@ -55,7 +55,7 @@ impl Failure {
         self.with(REMEDY, program::commands(&remedy.to_string()))
     }
 
-    /// Returns the title of the code and the facts with the key `reason` on one line, for use in lists.
+    /// Returns a one-line summary for use in lists: the title of the code, followed by each fact whose key is `reason`.
     #[must_use]
     pub fn summary(&self) -> String {
         let reasons = self.facts.iter().filter(|(key, _)| *key == REASON);

@@ -2,7 +2,7 @@
 //! the threshold at which a group is reported as full.
 
 /// Maximum number of records in a cluster's audit log. At the limit, the principal with the most records loses its
-/// oldest record.
+/// oldest record. Before version 11 of the cluster's metadata machine, the oldest record of all is dropped instead.
 /// Test: `the_audit_keeps_each_record_once_and_only_the_newest`.
 pub const AUDIT_RECORDS_MAX: u64 = 4_096;
 /// Maximum number of audit records that wait at a node until group 0 (the cluster's metadata group) has stored them.
@@ -15,6 +15,7 @@ pub const AUDIT_REPEAT_NS: u64 = 1_000_000_000;
 /// sessions are refused with `TooManySessions`.
 /// Test: `one_principal_cannot_take_all_sessions_of_a_group`.
 pub const SESSIONS_RESERVED_SHARE: u32 = 4;
-/// `margay health` reports a group as full when its state has reached this fraction of the state machine's size limit.
+/// `margay health` reports a group as full when its state has reached this fraction of any of the state machine's
+/// limits.
 /// Test: `health_tells_that_a_store_is_full_until_it_has_room`.
 pub const FULL_RATIO: f64 = 0.95;

@@ -1,7 +1,8 @@
 //! Defines the limits and timeouts of backups.
 //!
 //! For a backup, the leader of each group *pins* a checkpoint (snapshot): it keeps the checkpoint until the backup has
-//! fetched it. The timeouts ensure that a backup that has died does not hold up a group.
+//! fetched it. To save all groups at a single point in time, the leaders also briefly stop appending entries. The
+//! timeouts ensure that a backup that has died does not hold up a group.
 
 /// Maximum number of checkpoints that a shard pins for backups. A further pin waits, so a backup that needs more pins
 /// cannot save all groups at a single point in time.
@@ -17,17 +18,18 @@ pub const BACKUP_PIN_TIMEOUT_NS: u64 = 30_000_000_000;
 /// Test: `a_hold_ends_by_itself`.
 pub const BACKUP_HOLD_NS: u64 = 500_000_000;
 
-/// After a backup has asked a leader to prepare, the leader begins no checkpoint of its own for this long.
+/// Before a backup stops a leader's appends, it asks the leader to prepare. The leader then postpones its own
+/// checkpoints for up to this long.
 /// Test: `a_leader_that_prepares_puts_its_own_checkpoints_off_for_a_while`.
 pub const BACKUP_QUIET_NS: u64 = 5_000_000_000;
 
-/// Time for which a backup waits for another member to send a kept entry that is unreadable on this node. A *kept
-/// entry* is a log entry that the state machine retains as part of its state.
+/// Time for which a backup waits for another member to send a log entry that is unreadable on this node. This concerns
+/// entries that the state machine keeps as part of its state.
 /// Test: `a_backup_ends_if_no_member_has_a_damaged_entry`.
 pub const BACKUP_REPAIR_TIMEOUT_NS: u64 = 2 * super::KEPT_REPAIR_TIMEOUT_NS;
 
-/// The lowest rate limit that a backup accepts, in bytes per second. At this rate, the largest piece must still be
-/// transferred before the pin times out.
+/// The lowest rate limit that a backup accepts, in bytes per second. At this rate, a log record of the maximum size
+/// must still be transferred before the pin times out.
 pub const BACKUP_RATE_MIN: u64 = 64 << 10;
 const _: () = assert!(
     super::RECORD_BYTES_MAX as u64 / BACKUP_RATE_MIN < BACKUP_PIN_TIMEOUT_NS / 1_000_000_000

@@ -36,8 +36,8 @@ pub const KEPT_REPAIR_TIMEOUT_NS: u64 = 2_000_000_000;
 /// Time for which the kept entries from an interrupted checkpoint transfer stay in the log, so that the next transfer
 /// need not send them again.
 pub const STREAM_RESUME_NS: u64 = 30_000_000_000;
-/// The amount of log that is retained for a member that is behind grows by `1 / LAG_KEPT_SHARE` of the size of the
-/// group's kept entries.
+/// A log retains a limited number of old entries for a member that is behind. `1 / LAG_KEPT_SHARE` of the size of the
+/// group's kept entries is added to that limit.
 pub const LAG_KEPT_SHARE: u64 = 4;
 /// Relocation normally starts only when kept entries tie up more than twice their size, plus this many segments.
 /// Test: `one_old_entry_holds_no_other_segment`.
@@ -46,8 +46,8 @@ pub const KEPT_ALLOWANCE_SEGMENTS: usize = 2;
 pub const RELOCATION_PAUSE_NS: u64 = 10_000_000;
 /// Time after which relocation retries a segment that it could not empty.
 pub const RELOCATION_RETRY_NS: u64 = 2_000_000_000;
-/// Time for which relocation waits for the checkpoints that it has requested. A checkpoint lets the log forget released
-/// entries, which then need not be copied. Such checkpoints are requested at most once in
+/// Time for which relocation waits for the checkpoints that it has requested. After a checkpoint, the entries that the
+/// machine no longer keeps need not be copied. Such checkpoints are requested at most once in
 /// [`RELOCATION_CHECKPOINT_PAUSE_NS`].
 pub const RELOCATION_CHECKPOINT_WAIT_NS: u64 = 300_000_000;
 /// Minimum time between two requests for checkpoints by relocation. See [`RELOCATION_CHECKPOINT_WAIT_NS`].

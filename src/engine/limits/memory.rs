@@ -21,8 +21,8 @@ pub const REPACK_TIMEOUT_NS: u64 = 5_000_000_000;
 pub const REPACK_PAUSE_NS_MIN: u64 = 30_000_000_000;
 /// Maximum pause between two repacking passes. See [`REPACK_PAUSE_NS_MIN`].
 pub const REPACK_PAUSE_NS_MAX: u64 = 86_400_000_000_000;
-/// Rate at which a group accepts commands that grow its state, once the checkpoint (snapshot) that it is writing has
-/// used up its memory allowance. Commands beyond this rate are refused with `Overloaded`.
+/// A checkpoint (snapshot) is allowed a certain amount of extra memory while it is written. Once that is used up, its
+/// group accepts commands that grow the state only at this rate, and refuses the rest with `Overloaded`.
 /// Test: `a_checkpoint_that_takes_much_memory_slows_only_its_own_group`.
 pub const SLOWED_BYTES_PER_SECOND: u64 = 1 << 20;
 /// Memory use from which `margay health` shows a warning.
@@ -32,21 +32,23 @@ pub const MEMORY_LOW_PERCENT: u64 = 80;
 /// leader is full, or if the members that are not full are no quorum.
 /// Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_FULL_PERCENT: u64 = 90;
-/// A node hands over its leaderships when its memory has been full for this long.
+/// A node hands over its leaderships when its memory has been full for this long, provided that another node has free
+/// space.
 /// Test: `a_leader_stays_while_its_memory_wavers_at_the_mark`.
 pub const FULL_MEMORY_HAND_OVER_NS: u64 = 2_000_000_000;
 /// Memory use from which state machines are informed that memory is tight. They need to know, because even a command
 /// that deletes or takes items may allocate memory before it frees any.
 /// Test: `a_store_frees_its_history_before_it_deletes_more_while_memory_is_tight`.
 pub const MEMORY_TIGHT_PERCENT: u64 = 92;
-/// Memory use from which the node counts as exhausted: followers stop applying entries, and no state is loaded.
+/// Memory use from which the node counts as exhausted: followers stop applying entries, and no state is loaded. Group 0
+/// (the cluster's metadata) keeps applying its entries.
 ///
 /// The gap above `MEMORY_FULL_PERCENT` lets all replicas apply the commands that a leader accepted below that mark, and
 /// the deletions that follow them.
 /// Test: `an_exhausted_follower_unloads_and_returns`.
 pub const MEMORY_EXHAUSTED_PERCENT: u64 = 94;
-/// Memory use from which leaders also stop applying entries. The commands that they accepted have needed more memory
-/// than could be predicted.
+/// Memory use from which leaders also stop applying entries, except in group 0. This mark is reached if the accepted
+/// commands need more memory than could be predicted.
 /// Test: `a_leader_that_is_about_to_be_killed_drops_its_state`.
 pub const MEMORY_CRITICAL_PERCENT: u64 = 97;
 /// When memory is exhausted, a node first shrinks the cache of each log to `1 / SHRUNK_CACHE_SHARE` of its normal size.
@@ -55,13 +57,14 @@ pub const SHRUNK_CACHE_SHARE: usize = 8;
 /// Ticks between the unloading of two states while memory stays exhausted. Freed memory takes a moment to show in the
 /// measurement.
 pub const UNLOAD_TICKS: u64 = 150;
-/// A follower unloads a state of at least this size before it receives the leader's state as a replacement, however
-/// much memory is free.
+/// Before a follower receives the leader's state, it unloads its own state if that has at least this size, however much
+/// memory is free. This threshold does not apply to group 0 (the cluster's metadata).
 pub const UNLOADED_FOR_REFILL_BYTES: u64 = 16 << 20;
 /// Minimum time before an unloaded state is loaded again.
 pub const RELOAD_PAUSE_NS: u64 = 5_000_000_000;
-/// Initial backoff before a state that did not fit is loaded again without more free memory. The failure may have been
-/// caused by another, temporary use of memory. The backoff doubles with each attempt, up to `RELOAD_BACKOFF_NS_MAX`.
+/// When a state did not fit into memory, loading is retried after this time even if no more memory is free. The failure
+/// may have been caused by another, temporary use of memory. The time doubles with each attempt, up to
+/// `RELOAD_BACKOFF_NS_MAX`.
 pub const RELOAD_BACKOFF_NS_MIN: u64 = 10_000_000_000;
 /// Maximum backoff before a state that did not fit is loaded again. See [`RELOAD_BACKOFF_NS_MIN`].
 pub const RELOAD_BACKOFF_NS_MAX: u64 = 600_000_000_000;

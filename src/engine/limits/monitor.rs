@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Maximum number of open HTTP connections. A further connection closes the connection whose last request is the
-/// oldest, so a health probe can always connect.
+/// Maximum number of open HTTP connections. At the limit, a new connection displaces the one that has gone longest
+/// without a request, so a health probe can always connect.
 /// Test: `idle_connections_and_a_reader_that_never_reads_lock_nobody_out`.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 /// A connection is closed this long after its last request began, whether it sends slowly, reads slowly or is idle.
@@ -39,7 +39,8 @@ pub const CHART_STEP: Duration = Duration::from_secs(2);
 /// Maximum number of points in a chart, which covers five minutes. Older points are dropped.
 /// Test: `a_chart_has_rates_and_forgets_the_oldest`.
 pub const CHART_POINTS_MAX: usize = 150;
-/// Time for which the status page caches the state of the cluster. One millisecond is added for each group.
+/// Time for which the status page caches the state of the cluster. The time grows by one millisecond for each group in
+/// the cluster.
 pub const PAGE_CACHE_TIME: Duration = Duration::from_secs(2);
 /// Timeout of the query with which the status page collects the state of all nodes.
 pub const PAGE_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6);

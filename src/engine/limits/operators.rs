@@ -12,10 +12,11 @@ pub const GROUPS_PER_STATUS_MAX: usize = 1_024;
 pub const SCATTER_GATHERS_MAX: usize = 256;
 /// Time, in ticks of 10 ms, that a shard has to answer a scatter-gather query.
 pub const GATHER_TIMEOUT_TICKS: u64 = 100;
-/// Maximum number of bootstrap requests that wait for a node to finish forming its cluster. More are refused with
-/// `Overloaded`.
+/// Maximum number of bootstrap requests (requests to form a new cluster) that wait at a node for their answer. More are
+/// refused with `Overloaded`.
 /// Test: `founders_who_wait_are_bounded`.
 pub const WAITING_FOUNDERS_MAX: usize = 64;
-/// Maximum size of the options of a group's state machine. Larger options are refused with `BadRequest`.
+/// Maximum size of the options of a group's state machine. A change to larger options is refused with `BadRequest`. For
+/// a new keyspace, see `admin::system::SETTINGS_BYTES_MAX`.
 /// Test: `options_are_refused_with_a_reason`.
 pub const OPTIONS_BYTES_MAX: usize = 64 << 10;

@@ -139,9 +139,11 @@ impl RecoveryOptions {
         Err(failure.remedy("or accept the loss of answered commands: add --lose-committed"))
     }
 
-    /// Checks that continuing from the replica `kept` gives up no retained entries without need or consent. Retained
-    /// entries are log entries that a machine keeps as part of its state. They may be given up only if no other
-    /// reachable replica may have them or their effect, and the operator has passed `--lose-committed`.
+    /// Checks whether the group may continue from the replica `kept`, as far as lost entries are concerned.
+    ///
+    /// A state machine can retain log entries as part of its state, and stops if they are lost. The recovery gives such
+    /// entries up only under two conditions: no other reachable replica may still have them or their effect, and the
+    /// operator has passed `--lose-committed`.
     fn check_lost_entries(
         &self,
         survivors: &GroupSurvivors,
@@ -193,7 +195,7 @@ impl RecoveryOptions {
 }
 
 /// Returns the refusal for a group that has no usable replica on any reachable node, with advice on how to proceed. A
-/// new replica that has not yet caught up with its group (is not *filled*) is not usable.
+/// new replica is not usable until it is *filled*, which means that it has caught up with its group.
 ///
 /// `more` is appended to the reason. `is_gone` returns whether a node has left the cluster for good.
 pub fn unfilled_failure(

@@ -18,8 +18,8 @@ pub struct Decisions {
 /// The action that a forced recovery takes for one group.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Each step is sent to its node, in this order. The stamp distinguishes groups that were given the same id. The
-    /// list is empty if an earlier run has recovered the group.
+    /// The steps to send, in order, each with its node and the group's stamp. A *stamp* distinguishes groups that were
+    /// given the same id. The list is empty if an earlier run has recovered the group.
     Steps(Vec<(NodeId, Stamp, RecoverStep)>),
     /// The group restarts on this node, without any data.
     Empty(NodeId),
@@ -45,8 +45,8 @@ impl Decisions {
         Self { nodes, options }
     }
 
-    /// Determines from the surviving replicas of group 0 (the metadata group) on which nodes a group can restart empty.
-    /// Call this before `decide`.
+    /// Determines on which nodes a group can restart empty. `replicas` are the surviving replicas of group 0 (the
+    /// metadata group). Call this before `decide`.
     pub fn learn_system(&mut self, replicas: Vec<Survivor>) {
         self.options.restart_nodes =
             GroupSurvivors::new(GroupId::SYSTEM, replicas, &self.nodes).restart_nodes();
@@ -69,8 +69,9 @@ impl Decisions {
         groups.map(|it| it.group)
     }
 
-    /// Returns whether `replicas` is not empty, and has only new replicas that never caught up with their group.
-    /// `recover apply --all` skips such a group until the operator has dropped these replicas.
+    /// Returns whether all `replicas` are new ones that never caught up with their group, and take no part in it.
+    /// Returns `false` for an empty list. `recover apply --all` skips such a group until the operator has dropped these
+    /// replicas.
     #[must_use]
     pub fn are_all_new(&self, group: GroupId, replicas: &[Survivor]) -> bool {
         GroupSurvivors::new(group, replicas.to_vec(), &self.nodes).has_only_new()

@@ -10,7 +10,7 @@
 //! * A new replica is *filled* once it has the entry that made it a member, and so all earlier committed entries.
 //! * A replica is *intact* (`RemainsState::Whole`) if it is undamaged, has forgotten nothing, and has not diverged.
 //! * A replica that is *set aside* keeps its data, but takes no part in its group.
-//! * *Kept entries* are log entries that a machine retains as part of its state. A machine stops if they are lost.
+//! * A state machine can keep log entries as part of its state. It stops if any of them become *lost entries*.
 
 use super::lost_entries::LostEntries;
 use super::nodes::Nodes;
@@ -81,11 +81,11 @@ impl GroupSurvivors {
         self.replicas.iter().find(|it| it.remains.node == node)
     }
 
-    /// Returns the replicas on which decisions are based. The following replicas are left out:
+    /// Returns the *current* replicas, on which decisions are based. These are all replicas except the following:
     ///
     /// * A replica of a group that group 0 (the metadata group) does not know.
     /// * A new replica of a recovered group, if it has not caught up and does not list itself as a voter.
-    /// * A replica that has missed a forced recovery which one of the remaining replicas has been through.
+    /// * A replica that has missed a forced recovery, if one of the remaining replicas has been through that recovery.
     pub fn current(&self) -> impl Iterator<Item = &Survivor> {
         let is_usable = |it: &&Survivor| {
             it.is_filled || it.history.is_first() || is_among(&it.remains, &it.remains.voters)
@@ -96,8 +96,8 @@ impl GroupSurvivors {
                 .filter(|it| !it.is_unknown)
                 .filter(is_usable)
         };
-        // Identify the history of `it` by its number. A new replica learns that number before it learns the list of
-        // recoveries.
+        // Compare by the number that identifies a history, because a new replica learns that number before it learns
+        // the list of recoveries.
         let is_before = |it: &Survivor, other: &Survivor| {
             let since = other.history.recoveries_since(it.history.number());
             since.is_some_and(|since| !since.is_empty())
@@ -249,9 +249,11 @@ impl GroupSurvivors {
         self.is_blocked_by_lost_entries() || self.leader().is_none() && intact < needed
     }
 
-    /// Returns whether a machine has stopped because log entries that it keeps are lost, and no replica has a machine
-    /// that could continue. Returns `false` if a replica names a leader that is not among the current replicas, because
-    /// that leader's machine may still be running.
+    /// Returns whether lost entries have stopped a state machine, and no replica has a state machine that could
+    /// continue.
+    ///
+    /// Returns `false` if a replica names a leader that is not among the current replicas, because that leader's state
+    /// machine may still be running.
     pub fn is_blocked_by_lost_entries(&self) -> bool {
         let answers = |leader| self.current().any(|it| it.remains.replica == Some(leader));
         self.lost_entries.first().is_some()
@@ -272,8 +274,8 @@ impl GroupSurvivors {
     ///
     /// * A log is not chosen if it ends before an index that another candidate knows to be committed. Replicas on old
     ///   copies of disks can reach a later term although they lack committed entries.
-    /// * A replica that has lost entries which its machine keeps is chosen only if no machine of the group can
-    ///   continue. In that case, a replica is preferred if no other replica may have its lost entries.
+    /// * A replica with lost entries is chosen only if they block the whole group. It is then preferred if no other
+    ///   replica can supply any of its lost entries.
     pub fn best(&self) -> Option<&Survivor> {
         let is_fit = |it: &&Survivor| {
             self.can_keep(it) && self.has_lost_entries(it) == self.is_blocked_by_lost_entries()

@@ -26,8 +26,8 @@ pub struct KeptEntryStatus {
     pub may_lack_more: bool,
     /// The last index that the replica's machine has applied, or `None` if the machine has stopped.
     pub runs_at: Option<Index>,
-    /// The entries that other replicas have lost, and of which this replica has a copy or the effect. `None` if the
-    /// replica is damaged and cannot answer.
+    /// The entries that other replicas have lost, but that this replica still has, either as a copy or applied to its
+    /// state. `None` if the replica is damaged and cannot answer.
     pub held: Option<Vec<Index>>,
 }
 

@@ -1,7 +1,8 @@
-//! Combines the copies of the node table that several nodes hold.
+//! Combines the copies of the node table that several nodes hold. The table lists the cluster's nodes, with one row for
+//! each data directory.
 //!
 //! Group 0 (the metadata group) owns the table, but may have no quorum when a forced recovery needs it. A recovery of
-//! group 0 itself can also lose changes of the table that the nodes' copies still have.
+//! group 0 itself can also lose recent changes, which then survive only in the nodes' copies.
 
 use margay_wire::admin::{KnownNodes, NodeAddress, NodeRow, NodeTable};
 
@@ -22,11 +23,12 @@ pub fn newest_table(known: &[KnownNodes]) -> NodeTable {
     newest
 }
 
-/// Returns the rows that the `survivors` know from before a forced recovery of group 0 (the metadata group), and that
-/// the recovered `table` lacks or has in a different form.
+/// Returns the rows that a forced recovery of group 0 (the metadata group) has lost. These are rows from the older
+/// tables of the `survivors` that are missing or different in the recovered `table`.
 ///
-/// If a data directory has several such rows, the latest is taken: a row that marks the node as gone wins, and then the
-/// row with the newest address. A survivor is ignored if its table went through a recovery that `table` did not.
+/// If the survivors have several rows for one data directory, the latest is taken: a row that marks the node as gone
+/// wins, and then the row with the newest address. A survivor is ignored if its table went through a recovery that
+/// `table` did not.
 pub fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow> {
     let history = &table.revision.history;
     let has_survived = |row: &NodeRow| survivors.iter().any(|it| it.incarnation == row.incarnation);
@@ -36,8 +38,8 @@ pub fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow>
             rows.extend(&known.table.rows);
         }
         if known.table.revision.history <= *history {
-            // `former` holds the rows that earlier recoveries dropped. Such a row may be very old, so it must not mark
-            // a node as gone that is among the survivors.
+            // `former` holds the rows that earlier recoveries dropped. Such a row may be very old, so ignore it if it
+            // says that one of the survivors is gone.
             let former = known.former.iter();
             rows.extend(former.filter(|row| !(row.is_gone() && has_survived(row))));
         }

@@ -71,7 +71,7 @@ impl Nodes {
         self.map = Some(map);
     }
 
-    /// Returns whether any node table has a revision, in which case the tables take precedence over the maps. Under
+    /// Returns whether any node table has a revision (a version). The tables then take precedence over the maps. Under
     /// older cluster versions, tables have no revision, so the newer of two tables cannot be determined.
     fn has_table(&self) -> bool {
         let mut revisions = self.tables.iter().map(|it| &it.table.revision);

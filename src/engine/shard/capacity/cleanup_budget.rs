@@ -1,14 +1,18 @@
 //! Limits the entries that a leader appends on its own while it refuses commands for lack of disk space or memory.
 //!
-//! Two kinds of entries can end such a shortage. A *cleanup* is a command that the state machine supplies to free
-//! space. A *tick entry* fires the machine's timers, in which machines finish large deletions. Both take space in the
-//! log, and timers could keep firing forever. So cleanups are spaced out, and tick entries are taken from a budget.
+//! Two kinds of entries can end such a shortage:
 //!
-//! Values named `tick` are points in time, counted in the shard's ticks of 10 ms.
+//! * A *cleanup* is a command that the state machine supplies to free space.
+//! * A *tick entry* fires the machine's timers. Machines use timers to finish large deletions.
+//!
+//! These entries take space in the log themselves, and timers could keep firing forever. So cleanups are spaced out,
+//! and tick entries are taken from a budget.
+//!
+//! Variables named `tick` have nothing to do with tick entries. They are points in time, in units of 10 ms.
 
 use crate::limits::{CLEANUP_DELAY_TICKS, CLEANUP_TICKS, HOUSEKEEPING_TICKS};
 
-/// The space that a tick entry takes in the log if it is the only record of its batch.
+/// The space that a tick entry takes in the log if it is written to disk alone.
 const TICK_BYTES_MAX: u64 = 4096;
 
 /// A leader's budget for tick entries and cleanups during a shortage of disk space or memory.

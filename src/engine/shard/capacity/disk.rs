@@ -5,11 +5,11 @@
 
 use crate::limits::RESERVE_SEGMENTS;
 
-/// An early checkpoint is useful only if the entries that it replaces take at least its own size divided by this
-/// number.
+/// An early checkpoint is useful only if the entries that it replaces take at least `1 / REPLACED_SHARE_MIN` of the
+/// checkpoint's size.
 const REPLACED_SHARE_MIN: u64 = 4;
-/// Deletions are still appended while a checkpoint is written. The reserve includes the size of the checkpoints divided
-/// by this number for them.
+/// Deletions are still appended while a checkpoint is written. For them, the reserve grows by `1 / DELETIONS_SHARE` of
+/// the size of the checkpoints.
 const DELETIONS_SHARE: u64 = 8;
 
 /// Returns the space that a log keeps free for its next checkpoints, whose estimated size is `needed_bytes`.

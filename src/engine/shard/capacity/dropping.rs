@@ -20,9 +20,10 @@ pub(crate) const fn is_tiny(state_bytes: u64, limit_bytes: u64) -> bool {
 /// The sizes of the largest states of one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LargestStates {
-    /// The size of the largest state. States that are only on disk count too, because an attempt to load one takes that
-    /// much memory for a moment.
+    /// The size of the largest state. A state that is only on disk counts too, because an attempt to load it briefly
+    /// takes that much memory.
     bytes: u64,
+    /// The size of the largest state that the shard is able to drop.
     droppable_bytes: u64,
     /// Whether the shard is writing a checkpoint, which holds memory that will soon be freed.
     is_writing: bool,

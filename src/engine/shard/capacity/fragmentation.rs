@@ -1,9 +1,13 @@
 //! Decides when a node defragments its memory.
 //!
-//! Deleting scattered values leaves *holes*: unused space in pages that the allocator cannot give back, and that only
-//! values of the same size can fill. A node frees the holes by *repacking*, which rebuilds the state of a group from a
-//! new checkpoint. A *pass* repacks the states of a shard one after another. That is expensive, so a pass begins only
-//! when memory is short and the holes are large and steady, and the pause between passes grows.
+//! Deleting scattered values leaves *holes*: unused space in pages that the allocator cannot give back. Only values of
+//! the same size can fill them.
+//!
+//! A node frees the holes by *repacking*, which rebuilds the state of a group from a new checkpoint (snapshot). A
+//! *pass* repacks the states of a shard one after another.
+//!
+//! A pass is expensive. So it begins only when memory is short and the holes are large and steady, and the pause
+//! between passes grows.
 
 use crate::limits::{
     FRAGMENTATION_PERCENT, MEMORY_REPACK_PERCENT, MemoryUse, REPACK_PAUSE_NS_MAX,
@@ -40,7 +44,9 @@ pub(crate) struct Fragmentation {
     /// The smallest total size of the holes since the last pass. Some holes survive repacking, because they come from
     /// the allocator's rounding, or from memory other than states.
     left_bytes: u64,
+    /// The minimum time from the end of the last pass to the next pass.
     pause_ns: u64,
+    /// The time at which the last pass ended.
     ended_ns: u64,
 }
 
@@ -64,8 +70,8 @@ impl Fragmentation {
         usage.hole_bytes >= self.left_bytes + threshold_bytes(usage)
     }
 
-    /// Called when a pass ends. Lengthens the pause before the next pass, so that holes which repacking does not free
-    /// are tried less and less often. `is_complete` is false if the pass skipped some states.
+    /// Called when a pass ends. Lengthens the pause before the next pass, so that little work is wasted on holes that
+    /// repacking cannot free. `is_complete` is false if the pass skipped some states.
     pub(crate) fn on_pass(&mut self, usage: MemoryUse, is_complete: bool, now_ns: u64) {
         let (factor, pause_ns_max) = match is_complete {
             true => (8, REPACK_PAUSE_NS_MAX),

@@ -8,11 +8,11 @@ use crate::limits::{
     COMMAND_BYTES_MAX, MEMORY_EXHAUSTED_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX,
 };
 
-/// The commands in flight in one group may take the free memory divided by this number. The margin is large because a
+/// The commands in flight in one group may take `1 / IN_FLIGHT_SHARE` of the free memory. The margin is large because a
 /// state can be several times as large as the commands that build it.
 const IN_FLIGHT_SHARE: u64 = 8;
-/// The node leaves a mark only when its usage is below the mark by the memory limit divided by this number. Otherwise,
-/// a usage that hovers around a mark would flood the node's text log.
+/// The node leaves a mark only when its usage has fallen `1 / HYSTERESIS_SHARE` of the memory limit below it.
+/// Otherwise, a usage that hovers around a mark would flood the node's text log.
 const HYSTERESIS_SHARE: u64 = 200;
 
 /// Returns the mark for the current usage, given the previous mark `before`.

@@ -1,13 +1,14 @@
-//! Limits the extra memory that a checkpoint takes while it is written.
+//! Limits the extra memory that a checkpoint (a snapshot of a group's state) takes while it is written.
 //!
 //! The group keeps applying commands while its frozen state is written, so each part of the state that changes is in
-//! memory twice. A checkpoint is therefore granted an *allowance* of memory when it begins. When it has used a quarter
-//! of the allowance, it is written faster. When it has used all of it, the group is slowed down.
+//! memory twice. A checkpoint is therefore granted an *allowance* of memory when it begins. After a quarter of the
+//! allowance is used, the checkpoint is written faster. After all of it is used, the group is slowed down, unless its
+//! state is small.
 
 use crate::limits::{MEMORY_FULL_PERCENT, MEMORY_LOW_PERCENT, MemoryUse, SLOWED_BYTES_PER_SECOND};
 
-/// A checkpoint is granted the memory limit divided by this number even if that passes `MEMORY_LOW_PERCENT`, where
-/// `margay health` warns. The grant still stays below `MEMORY_FULL_PERCENT`.
+/// The minimum allowance is `1 / LEAST_SHARE` of the memory limit. It may take the usage past `MEMORY_LOW_PERCENT`,
+/// where `margay health` warns, but is reduced to stay below `MEMORY_FULL_PERCENT`.
 const LEAST_SHARE: u64 = 25;
 /// The estimated memory that a command takes beyond its payload, because it copies the parts of the state around its
 /// change.
@@ -29,9 +30,12 @@ pub(crate) enum CheckpointPace {
 /// The memory that one checkpoint was granted when it began.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryAllowance {
+    /// The node's memory use when the checkpoint began.
     before_bytes: u64,
+    /// The size of the allowance.
     bytes: u64,
-    /// The time at which the rate limit of a slowed group will have covered all commands that the group has accepted.
+    /// The state of a slowed group's rate limit. Each accepted command moves this time forward by its cost. Commands
+    /// are refused while the time is more than `BURST_NS` in the future.
     paid_ns: u64,
 }
 

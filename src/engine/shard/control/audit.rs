@@ -7,7 +7,8 @@
 //! ```
 //!
 //! A command does not wait until its record is stored, because otherwise no command could repair a cluster that has no
-//! quorum. So a record is lost if its process is killed first, or stops while group 0 has no quorum.
+//! quorum. So a record that is still queued is lost if the process is killed, or if the process stops while group 0 has
+//! no quorum.
 
 use crate::limits::{AUDIT_REPEAT_NS, AUDIT_WAITING_MAX};
 use crate::shard::control::SystemGroup;
@@ -26,6 +27,7 @@ use std::collections::VecDeque;
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     waiting: VecDeque<AuditRecord>,
+    /// The sequence number of the last record that was queued.
     count: u64,
     /// The number of records that did not fit into `waiting`, and the time of the last one.
     dropped: (u64, u64),
@@ -149,7 +151,7 @@ fn store<S: Environment>(system: &mut SystemGroup<'_, S>, append: &AuditAppend) 
     }
 }
 
-/// Returns one page of the audit log for an operator. Only the leader of group 0 answers.
+/// Returns one page of the audit log for an operator. Fails if this node does not lead group 0.
 pub(crate) fn page<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     request: AuditRequest,

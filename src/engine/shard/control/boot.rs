@@ -51,7 +51,7 @@ pub struct Process {
     pub boot_id: ProcessLife,
     /// The number of shards that the process runs.
     pub shard_count: u16,
-    /// A random number that is known only to this node. The ids of new logs are derived from it.
+    /// A random number that is known only to this node. It makes the headers of new logs unguessable.
     pub secret: u64,
 }
 
@@ -148,8 +148,9 @@ pub async fn boot<D: Disk>(
     })
 }
 
-/// Returns the id that a log writes into all its headers. The log's number would be unique too, but clients could guess
-/// it, and could then store data that looks like a header of the log. So the id depends on a secret.
+/// Returns the tag that the log with the number `id` writes into its headers. The number itself would be unique too,
+/// but clients could guess it, and could then store data that looks like a header of the log. So the tag depends on a
+/// secret.
 fn log_name(secret: u64, id: u32) -> u32 {
     let drawn = u32::try_from(secret >> 32).expect("32 bits are left");
     drawn.wrapping_add(id)

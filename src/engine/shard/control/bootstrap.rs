@@ -1,5 +1,6 @@
 //! Handles the requests that form a new cluster from *blank* nodes, which belong to no cluster yet. Each request
-//! carries the *genesis*: the cluster's name and its first nodes. The hash of the genesis is the cluster's id.
+//! carries the *genesis*: the cluster's name and its first nodes. The hash of the genesis is the cluster's id. A node
+//! stores its cluster in its *manifest*, the file with its identity.
 //!
 //! If two bootstrap attempts want the same node at the same time, only one may get it. So an attempt first *claims* all
 //! its nodes, which reserves them for a limited time, and forms the cluster only if every node has agreed. The losing
@@ -35,7 +36,7 @@ struct Reservation {
 
 impl Founding {
     /// Reserves this node, without a time limit, for an existing cluster that it is joining. This keeps a bootstrap
-    /// from taking the node before its manifest (the file with the node's identity) names that cluster.
+    /// from taking the node before its manifest names that cluster.
     pub(crate) fn reserve_for_joining(&mut self, cluster: ClusterId, name: String) {
         let until_ns = u64::MAX;
         self.claimed = Some(Reservation {
@@ -117,8 +118,8 @@ impl Founding {
         held.filter(|held| held.cluster != cluster && held.until_ns > context.now_ns)
     }
 
-    /// Returns the id and name of any cluster other than `cluster` that this node belongs to, is forming, or is
-    /// reserved for.
+    /// Returns the id and name of the cluster that this node belongs to, is forming, or is reserved for, unless that is
+    /// `cluster`.
     pub(super) fn conflicting_cluster<S: Environment>(
         &self,
         context: &ShardContext<S>,

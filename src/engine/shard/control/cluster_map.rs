@@ -15,8 +15,9 @@ use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Starts to answer a request for the map. The local replica of group 0 first tries to catch up with its leader. If
-/// that fails, the map is later sent from the local state, and marked as unconfirmed.
+/// Starts to answer a request for the map. The local replica of group 0 first tries to *confirm* that its state is
+/// current, by catching up with its leader. If that fails, the map is later sent from the local state, and marked as
+/// unconfirmed.
 pub(crate) fn confirm<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,

@@ -200,7 +200,7 @@ fn plan_creation<S: Environment>(
         }
         propose_first_shape(system, &request.machine)?;
     }
-    // Under the first rules, the machine of group 0 does not compare the options of an existing keyspace, so compare
+    // Under `Rules::FIRST`, the machine of group 0 does not compare the options of an existing keyspace, so compare
     // them here.
     if system.context.rules() == Rules::FIRST
         && known.as_ref().is_some_and(|it| *it != request.options)
@@ -236,7 +236,7 @@ fn plan_creation<S: Environment>(
 }
 
 /// Returns the encoded settings for the groups of a new keyspace: the machine version, and the options with their
-/// defaults filled in. If the request names no version, the version in force for that machine is used, if there is one.
+/// defaults filled in. The version defaults to the one that is in force in the cluster for that machine, if any.
 fn settings_of<S: Environment>(
     context: &ShardContext<S>,
     request: &KeyspaceCreate,
@@ -246,8 +246,8 @@ fn settings_of<S: Environment>(
         .registry
         .versions(&request.machine)
         .map_err(unknown)?;
-    // Before `Rules::TRUST`, an operator may name any version that this binary has, as the releases with those rules
-    // allowed.
+    // Before `Rules::TRUST`, an operator may name any version that this binary has, because the releases of that time
+    // allowed it.
     let newest = match context.rules() >= Rules::TRUST {
         true => context.versions.offered(&request.machine, (oldest, newest)),
         false => newest,
@@ -274,7 +274,7 @@ fn settings_of<S: Environment>(
         settings.map_err(unknown)
     };
     let settings = match settings_of(version)? {
-        // The options may be valid only in a newer version, so try the newest if no version was named or is in force.
+        // The options may be valid only in a newer version. Try the newest, unless a version was named or is in force.
         None if request.machine_version <= 1 && in_force.is_none() => settings_of(newest)?,
         settings => settings,
     };
@@ -344,7 +344,7 @@ pub(crate) fn details<S: Environment>(
 }
 
 /// Returns the options that are stored with the first group of a keyspace, or `None` if the keyspace does not exist.
-/// These are the machine's options only if the keyspace was created under the first rules.
+/// They are the options of the state machine only if the keyspace was created under `Rules::FIRST`.
 fn options_of_keyspace<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     name: &str,
@@ -398,8 +398,8 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
         .unwrap_or_default()
 }
 
-/// Proposes to put the *shape* of a machine in force when its first keyspace is created. The shape describes the
-/// machine's serialised types in this binary, and the first keyspace starts with it.
+/// Proposes to record the *shape* of a machine in group 0, when the machine's first keyspace is created. The shape
+/// describes the machine's serialised types in this binary.
 fn propose_first_shape<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     machine: &str,

@@ -37,9 +37,11 @@ use std::sync::Arc;
 /// A shard's view of the cluster's grants, and of its node's TLS setup.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
+    /// The grants, or `None` until they are known.
     table: Option<Arc<AccessTable>>,
-    /// How the node protects its connections. Only shard 0 has this report and `problems`.
+    /// How the node protects its connections. Only shard 0 has this report.
     report: SecurityReport,
+    /// The problems of the node's certificates. Only shard 0 has them.
     problems: Vec<(Code, String)>,
 }
 
@@ -64,9 +66,11 @@ impl Access {
         self.table.is_none() && self.report.expiry_seconds.is_some()
     }
 
-    /// Returns the grants with which a door (the etcd proxy) or a gateway checks its own callers. The grants are left
-    /// out if the requester already has their current revision. A requester that is itself limited by roles sees only
-    /// the grants that overlap with its own keyspaces.
+    /// Returns the grants for a proxy that checks the roles of its own callers. Such proxies are the door (for etcd
+    /// clients) and the gateway (for JSON clients).
+    ///
+    /// The grants are left out if the proxy already has their current revision. A proxy that is itself limited by roles
+    /// sees only the grants that overlap with its own keyspaces.
     pub(crate) fn callers<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -182,8 +186,9 @@ impl Access {
             None => return Err(NOT_READY),
         };
         if need.is_met(table, &principal.name) {
-            // Throttle the administrators of keyspaces once operator commands have used half of their rate limit in the
-            // node's text log. Otherwise a flood of commands could hide one of them from that log and from the audit.
+            // The node's text log takes operator commands only at a limited rate. Once half of that limit is used,
+            // throttle the administrators of keyspaces. Otherwise they could hide a command from that log and from the
+            // audit in a flood of others.
             let must_wait = matches!(need, RequiredRole::In(_, Role::Admin))
                 && journal::has_many_commands(context)
                 && !RequiredRole::Cluster.is_met(table, &principal.name);

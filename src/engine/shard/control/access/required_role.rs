@@ -77,7 +77,7 @@ pub(super) fn required_role<'a, S: Environment>(
     }
 }
 
-/// Returns the requirement of `role` in the keyspace of `group`, for a client's request. A request for group 0 (the
+/// Returns the permission that a client needs for `group`: `role` in the group's keyspace. A request for group 0 (the
 /// metadata group), or for a group that is not on this shard, needs no role, because its handler refuses it.
 fn role_in_group(groups: &Groups, group: GroupId, role: Role) -> RequiredRole<'_> {
     let keyspace = keyspace_of(groups, group);

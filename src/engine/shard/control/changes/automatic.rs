@@ -1,13 +1,17 @@
 //! Plans the membership changes that the cluster makes by itself when nodes join, leave or die.
 //!
-//! Group 0 (the metadata group) stores a placement for each group. Its *wanted* members are the nodes on which the
-//! group should have replicas, and its *actual* members are those that the group last reported. Members are voters or
-//! *passive* (non-voting), and `counts` gives the desired number of each kind. A change is *open* until the group
-//! reports that it has the wanted members. A placement is *confirmed* if the wanted members were chosen since the last
-//! forced recovery of group 0 and of the group.
+//! Group 0 (the metadata group) stores a placement for each group. The file uses these terms:
+//!
+//! * The *wanted* members are the nodes on which the group should have replicas.
+//! * The *actual* members are those that the group last reported.
+//! * Members are voters or *passive* (non-voting). `counts` is the desired number of each kind, in that order.
+//! * A change is *open* until the group reports that it has the wanted members.
+//! * A placement is *confirmed* if the wanted members were chosen since the last forced recovery of group 0 and of the
+//!   group.
+//! * A *step* is a message that asks a group to change its members.
 //!
 //! The functions here only compute new wanted members. The leader of group 0 writes them, and `step_queue` then sends
-//! the groups their *steps*: the messages that ask them to change their members.
+//! the steps.
 
 use super::layout::{Layout, Liveness};
 use super::mirror::PlacementMirror;
@@ -26,8 +30,8 @@ pub(super) fn system_voters_max(founder_count: u16) -> u16 {
     founder_count.max(SYSTEM_VOTERS)
 }
 
-/// Returns new, confirmed wanted members that match the members which a group has reported. Used when the stored wanted
-/// members (`known`) may be out of date. The counts are never lowered, so the group can only gain replicas as a result.
+/// Returns a confirmed `Wanted` record whose members are those that the group has reported. Used when the stored record
+/// (`known`) may be out of date. The counts are never lowered, so the group can only gain replicas as a result.
 ///
 /// `ballot` identifies the last forced recovery of group 0.
 pub(super) fn adopted(
@@ -100,7 +104,7 @@ pub(super) fn plan_all(
     let mut needs = Vec::new();
     for placement in mirror.all().filter(|it| mirror.is_confirmed(it)) {
         let (group, before) = (placement.group, &placement.wanted.members);
-        // Undo the group's part of a leave if the operator has called the leave off.
+        // If the operator has cancelled a node's leave, undo the move that it caused in this group.
         if let Some((Cause::Leave(node), ..)) = placement.wanted.undo
             && matches!(
                 layout.state(node),
@@ -147,7 +151,7 @@ pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSe
     nodes
 }
 
-/// Returns whether the replica that is wanted on `node` should be wanted on another node instead.
+/// Returns whether the group should move its wanted replica away from `node`.
 pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
     let undo = placement.wanted.undo.as_ref();
     let is_named = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));

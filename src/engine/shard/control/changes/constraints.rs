@@ -4,7 +4,8 @@
 //! * The node's binary lacks the group's state machine, or the required version of it. Each node lists its machines
 //!   when it connects.
 //! * The node's shard has no free *slot*: its log can hold no more groups. Group 0 cannot compute that, because removed
-//!   replicas leave tombstones that still occupy slots. So the shard reports it when it is invited to create a replica.
+//!   replicas leave tombstones that still occupy slots. So the shard reports the lack of a slot when it is invited
+//!   (asked by a group's leader) to create a replica.
 
 use super::layout::{Constraint, Layout};
 use super::{Offers, PlacementDriver};
@@ -43,9 +44,10 @@ impl Changes {
     }
 }
 
-/// Marks in `layout` that `groups` cannot be placed on the nodes whose binary lacks the machine `name` in the required
-/// version. That is `version` or the version in force in the cluster, whichever is higher. If the required version is
-/// 0, any version will do.
+/// Marks in `layout` that `groups` cannot be placed on nodes whose binary lacks the state machine `name`.
+///
+/// The binary must support `version`, or the version in force in the cluster if that is higher. If both are 0, any
+/// version will do.
 pub(super) fn exclude_without_machine<S: Environment>(
     context: &ShardContext<S>,
     offers: &Offers,

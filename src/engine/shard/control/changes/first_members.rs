@@ -39,8 +39,8 @@ pub(super) fn first_members(
     let max = max.min((2 * live_count).saturating_sub(1).max(live_count));
     let (wanted, count) = match usize::from(replicas) {
         // Derive the default from the size of the cluster. A cluster that has lost nodes should not get smaller groups,
-        // so take the size as at least the highest number of voters that an existing group should have. The new groups
-        // then get their missing replicas later, like the existing ones.
+        // so the wanted voter counts of the existing groups are a lower bound for that size. The new groups then get
+        // their missing replicas later, like the existing ones.
         0 => {
             let lacking = mirror.ordinary().map(|it| usize::from(it.wanted.counts.0));
             let stays = |state| !matches!(state, NodeState::Gone | NodeState::Leaving);
@@ -70,7 +70,7 @@ pub(super) fn first_members(
 
 impl Changes {
     /// Builds the command that creates a new keyspace, with the members of its groups. The caller must propose the
-    /// command at once, because the members are recorded under the next log index.
+    /// command at once, because this function assumes that it gets the next log index.
     pub(crate) fn place_keyspace<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -139,9 +139,9 @@ impl Changes {
     }
 }
 
-/// Checks a new keyspace under the rules (cluster versions) before 6. There, the state machine of group 0 places each
-/// group on consecutive nodes, whether or not they are reachable. Refuses the keyspace if a group would have no
-/// reachable quorum.
+/// Checks a new keyspace in a cluster whose version (`Rules`) is below 6. In such a cluster, the state machine of group
+/// 0 places each group on consecutive nodes, whether or not they are reachable. Refuses the keyspace if a group would
+/// have no reachable quorum.
 pub(crate) fn check_consecutive_placement<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     request: &KeyspaceCreate,

@@ -1,12 +1,12 @@
-//! Adds voters to groups whose number of replicas is a default, as nodes join.
+//! Adds voters to groups as nodes join, if the operator did not choose the groups' number of replicas.
 //!
 //! A keyspace that is created in a cluster of one node gets one replica. Without this module it would keep that single
 //! copy in a cluster of any size. Group 0 (the metadata group) stores a replica target for such groups, and they grow
 //! towards it.
 //!
-//! A group grows only to an odd number of voters, or to its target. An even number survives no more failures than the
-//! odd number below it, and the number of voters never falls by itself. So a second node adds no replica, and a cluster
-//! of one node can still move to another host: a new node joins, and the old one leaves.
+//! A group grows only to an odd number of voters, or to its target, because an even number survives no more failures
+//! than the odd number below it. So a second node adds no replica. That also lets a cluster of one node move to another
+//! host, where a new node joins and the old one leaves: the number of voters would not fall again by itself.
 //!
 //! The change has the cause [`Cause::Refill`] and remembers the earlier number of voters. Therefore `margay health`
 //! does not report the new replicas as missing while they catch up.

@@ -1,6 +1,7 @@
 //! Models the load of each node, and chooses the node for a new replica. The leader of group 0 (the metadata group)
 //! builds a `Layout` whenever it plans membership changes. The model counts each group's *wanted* members: the nodes on
-//! which the group should have replicas, whether or not they exist yet.
+//! which the group should have replicas, whether or not they exist yet. It also counts each group's *preferred leader*,
+//! the member that should lead it.
 //!
 //! Load is counted per shard (core), not only per node. On each node, a group lives on the shard whose number is the
 //! group id modulo the node's number of shards. If only nodes were balanced, a node could get just the groups with even
@@ -66,15 +67,20 @@ impl NodeLoad {
         self.shards[self.shard_of(group)].0
     }
 
-    /// Returns the load per shard, as a fixed-point number, for a node-wide load of `halves`. The unit of `halves` is
-    /// half a replica or half a leader.
+    /// Divides a node-wide load by the node's number of shards, and returns a fixed-point number.
+    ///
+    /// `halves` is twice the number of replicas or leaders. Callers pass `2 * n - 1` for the node's `n`th replica or
+    /// leader, which is the midpoint between the loads without and with it.
     fn weight(&self, halves: usize) -> usize {
         (halves << 16) / self.shards.len()
     }
 }
 
-/// How badly a node suits a replica; lower is better. In order of importance, the fields are the group's other members
-/// in the node's zone, the replicas on the group's shard, and the node's replicas per shard.
+/// The cost of placing a replica on a node; lower is better. The fields, in order of importance:
+///
+/// * The number of the group's other members in the node's zone.
+/// * The number of replicas on the shard where the group would live.
+/// * The node's average number of replicas per shard.
 type PlacementCost = (usize, usize, usize);
 
 /// The nodes of the cluster with their loads, sorted by node number. If a node was replaced, only its replacement
@@ -337,7 +343,7 @@ impl Layout {
     }
 
     /// Returns the leader load that `node` would have if it were the preferred leader of `added` more groups. The first
-    /// value counts the leaders on the shard of `group`. The second is the node's leaders per shard.
+    /// value counts the leaders on the shard of `group`. The second is the node's average number of leaders per shard.
     pub(super) fn leader_load(&self, node: NodeId, group: GroupId, added: usize) -> (usize, usize) {
         self.host(node).map_or((0, 0), |host| {
             let on_node: usize = host.shards.iter().map(|(_, leads)| leads).sum();

@@ -1,11 +1,12 @@
 //! Evens out the preferred leaders of groups, as the last part of a rebalancing. A group's preferred leader is the
 //! member to which its leadership returns, so that leaders are spread over the nodes.
 //!
-//! By default the preferred leader is a position in the list of voters, ordered by replica number. That order is
-//! arranged only when the group is created. A moved replica gets the highest number, so after moves some nodes would
-//! lead several times as many groups as others. This module chooses each leader explicitly, by node. Group 0 (the
-//! metadata group) stores the choices, and `replica::leader_balance` transfers the leadership. No data is copied for
-//! that.
+//! By default the preferred leader is the voter at a fixed position in the list of voters, which is ordered by replica
+//! number. That order is balanced only when the group is created. A moved replica gets the highest number, so after
+//! moves some nodes would lead several times as many groups as others.
+//!
+//! This module therefore chooses each leader explicitly, by node. Group 0 (the metadata group) stores the choices, and
+//! `replica::leader_balance` transfers the leadership, which copies no data.
 
 use super::layout::Layout;
 use super::mirror::PlacementMirror;
@@ -24,8 +25,7 @@ struct LeaderChoice<'a> {
     /// The voters after the planned moves.
     voters: &'a [NodeId],
     leader: NodeId,
-    /// The node that would be the preferred leader after the moves if no new choice were stored, or `None` if that is
-    /// unknown.
+    /// The node that the group would prefer after the moves without a new choice. `None` if that is unknown.
     implied: Option<NodeId>,
 }
 
@@ -69,8 +69,11 @@ pub(super) fn even_out(
 }
 
 impl LeaderChoice<'_> {
-    /// Returns the voter with the lowest load if that load is lower than the current leader's, or if the current leader
-    /// is no longer a voter. Each change for load makes the cluster more even, so the changes terminate.
+    /// Returns the voter that should replace the current leader, if any. That is the least loaded voter, preferring
+    /// those that are fit to lead.
+    ///
+    /// The leader is replaced if it is no longer a voter, or if a fit voter would have a lower load. The second kind of
+    /// change makes the cluster more even, so it cannot repeat forever.
     fn better_leader(&self, layout: &Layout) -> Option<NodeId> {
         let loads = self.voters.iter().map(|node| {
             let is_unfit = !layout.can_lead(*node, self.group);

@@ -15,7 +15,7 @@ use margay_wire::admin::placement::Placement;
 use margay_wire::admin::{Cause, Change, Members, NodeState, Obstacle};
 use std::collections::BTreeMap;
 
-/// Returns all changes that are in progress, including those that the next round of planning will start.
+/// Returns all changes that are in progress, including those that the leader of group 0 is about to plan.
 pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQueue) -> Vec<Change> {
     let mut all: BTreeMap<Cause, Change> = BTreeMap::new();
     let mut count = |cause: Cause, group: GroupId, obstacle: Option<Obstacle>| {
@@ -110,8 +110,8 @@ fn is_short(members: &Members, counts: (u16, u16)) -> bool {
     members.voters.len() < counts.0.into() || members.passive.len() < counts.1.into()
 }
 
-/// Returns whether a group has fewer voters than it should have. Voters on nodes that are gone count as missing. Voters
-/// that are only just being added, because the group's number of replicas was raised, do not.
+/// Returns whether a group has fewer voters than it should have. Voters on nodes that are gone count as missing. While
+/// the group's number of replicas is being raised, the earlier number applies.
 pub(super) fn lacks_voter(mirror: &PlacementMirror, placement: &Placement) -> bool {
     let wanted = &placement.wanted;
     let before = wanted.undo.as_ref().map_or(u16::MAX, |(.., it)| it.0);
@@ -125,8 +125,8 @@ pub(super) fn lacks_voter(mirror: &PlacementMirror, placement: &Placement) -> bo
     mirror.is_confirmed(placement) && voters.count() < wanted.counts.0.min(before).into()
 }
 
-/// Returns whether a node is gone from the cluster. Such a node can still be a wanted member, for example a replacement
-/// node that was removed again while no other node can take its replica.
+/// Returns whether a node is gone from the cluster. Such a node stays a wanted member while no other node can take its
+/// replica. An example is a replacement node that was removed again.
 fn is_gone(layout: &Layout, node: NodeId) -> bool {
     layout.state(node) == Some(NodeState::Gone)
 }

@@ -1,10 +1,10 @@
 //! Caches the placements of all groups on the leader of group 0 (the metadata group). A placement holds a group's
-//! *wanted* members, which it should have, and the *actual* members that it last reported. The `PlacementDriver` plans
-//! membership changes from this cache.
+//! *wanted* members, which it should have, and the *actual* members that it last reported. The driver
+//! (`PlacementDriver`) plans membership changes from this cache.
 //!
-//! Only the leader edits placements, so the cache does not have to be reloaded after each entry. The driver rereads
-//! just the groups that it has edited. It rereads all groups only after a keyspace was created or deleted, or a node
-//! was replaced.
+//! Placements normally change only through the driver's own edits, so the cache does not have to be reloaded after each
+//! entry. The driver rereads just the groups that it has edited. After the first read, it rereads all groups only if a
+//! keyspace was created or deleted, or a node was replaced.
 
 use super::PlacementDriver;
 use super::automatic::{adopted, system_voters_max};
@@ -29,9 +29,9 @@ pub(super) struct PlacementMirror {
     list: PlacementList,
     placements: BTreeMap<GroupId, Placement>,
     policies: Policies,
-    /// The groups that the driver's proposed entries edit. The set is cleared once the last of these entries, at index
-    /// `written`, is applied.
+    /// The groups for which the driver has proposed edits. The set is cleared once the entry at `written` is applied.
     edited: BTreeSet<GroupId>,
+    /// The index of the last entry that the driver has proposed.
     written: Index,
     /// Whether placements or policies may have changed since the last plan.
     is_changed: bool,
@@ -63,7 +63,7 @@ impl PlacementMirror {
         self.policies.replica_targets.get(&group).copied()
     }
 
-    /// Returns the node that a rebalancing last chose to lead a group. That node may have lost its voter since.
+    /// Returns the node that a rebalancing last chose to lead a group. That node may no longer be a voter.
     pub(super) fn preferred_leader(&self, group: GroupId) -> Option<NodeId> {
         self.policies.preferred_leaders.get(&group).copied()
     }

@@ -54,10 +54,11 @@ use step_queue::StepQueue;
 
 pub(crate) use first_members::check_consecutive_placement;
 
-/// The time without a shard heartbeat after which a node counts as down. A longer election timeout extends it.
+/// The time, in ticks of 10 ms, without a heartbeat from a node after which it counts as down. A longer election
+/// timeout extends it.
 const DOWN_TICKS: u64 = 100;
-/// The time of silence after which a node counts as away. A move to such a node then gets another target, unless an
-/// operator named the node.
+/// The time of silence after which a node counts as away. A replica that was to move to such a node goes to another
+/// node instead, unless an operator chose the target.
 const AWAY_TICKS: u64 = 3_000;
 /// The minimum interval between plans while groups are changing their members. A plan visits all groups, so it is
 /// expensive.
@@ -80,6 +81,7 @@ type Offers = BTreeMap<NodeId, Vec<MachineOffer>>;
 #[derive(Default)]
 struct PlacementDriver {
     term: Term,
+    /// The tick at which this driver was created.
     since_tick: u64,
     mirror: PlacementMirror,
     /// For each node's data directory, the tick at which the node was last reachable, and its resulting liveness. Each
@@ -88,14 +90,14 @@ struct PlacementDriver {
     steps: StepQueue,
     /// The edits that result from the groups' reports, and that wait for the next log entry.
     pending_report_edits: BTreeMap<GroupId, Vec<Edit>>,
-    /// The groups that have diverged in two forced recoveries, and for which the side with the lower ballot has sent a
-    /// report. See `reports`.
+    /// The groups that have split into two forks in separate forced recoveries. Each has the progress of checking
+    /// whether the fork that group 0 follows still exists. See `reports`.
     fork_probes: BTreeMap<GroupId, reports::ForkProbe>,
-    /// The nodes whose shard can hold no more groups and has refused a group, each with the tick at which that report
-    /// expires.
+    /// The replicas that a node has refused to create because its shard can hold no more groups. The value is the tick
+    /// at which the refusal expires.
     slotless: BTreeMap<(GroupId, NodeId), u64>,
-    /// The index of the last entry that an operator's request caused, or that lets groups grow. Further requests are
-    /// refused with `NOT_READY` until it is applied.
+    /// The index of the last entry that carries out an operator's request, or that lets groups grow. Further requests
+    /// are refused with `NOT_READY` until it is applied.
     ordered: Index,
     order_lock: order_lock::OrderLock,
     /// The first members of new keyspaces' groups, with the index of the entry that creates each keyspace. They count

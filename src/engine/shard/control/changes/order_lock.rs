@@ -17,13 +17,13 @@ pub(super) enum OperatorChange {
     Setting(String, Option<u64>),
 }
 
-/// The change that was written last and has not been answered yet, and the time at which its lock expires.
+/// The lock. While it is held, it has the change that holds it, and the time at which it expires.
 #[derive(Debug, Default)]
 pub(super) struct OrderLock(Option<(OperatorChange, u64)>);
 
 impl OrderLock {
-    /// Releases the lock if `change` holds it, or if it has expired. Fails with `NOT_READY` if another change still
-    /// holds it.
+    /// Checks whether `change` may proceed. Fails with `NOT_READY` if another change holds the lock. Releases the lock
+    /// if it has expired, or if `change` itself holds it, because its operator has then come back.
     pub(super) fn admit(&mut self, change: &OperatorChange, now_ns: u64) -> Result<(), Refusal> {
         self.0
             .take_if(|(own, end_ns)| own == change || now_ns >= *end_ns);

@@ -26,9 +26,11 @@ const PASSES_MAX: usize = 6;
 /// The groups that an order changes, each with its new wanted members, or the reason why the order is refused.
 pub(super) type Plan = Result<Vec<(GroupId, Wanted)>, ChangeRefusal>;
 
-/// Checks that a group is free for a new change. The group must not be part of a cancellable change other than `own`,
-/// and its placement must be confirmed. A placement is unconfirmed until the group reports its members after a forced
-/// recovery, or after the upgrade that introduced placements.
+/// Checks that a group is free for a new change. There are two conditions:
+///
+/// * The group is not part of a change that can be undone, other than `own`.
+/// * Its placement is *confirmed*: the group has reported its members since the last forced recovery, and since the
+///   upgrade that introduced placements.
 fn require_free(
     mirror: &PlacementMirror,
     placement: &Placement,
@@ -116,8 +118,8 @@ pub(super) fn alter(
     for placement in groups.iter().filter_map(|group| mirror.get(*group)) {
         let known = placement.wanted.counts;
         let counts = (replicas.unwrap_or(known.0), passive.unwrap_or(known.1));
-        // If the group is growing automatically, the alteration takes over that change. The operator can then wait for
-        // the new replicas, or cancel them.
+        // If the group is already gaining replicas automatically (see `growth`), this order takes over that change. The
+        // operator can then wait for the new replicas, or cancel them.
         let is_growing = is_growing(placement);
         if counts == known && mirror.is_confirmed(placement) && !is_growing {
             continue;

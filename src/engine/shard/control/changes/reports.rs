@@ -2,10 +2,12 @@
 //! group's *actual* members, and closes a change once the group has its *wanted* members. Leaders report in answer to a
 //! *step*, the message with which group 0 asks a group to change or to list its members.
 //!
-//! A group's *history* lists its forced recoveries, each of which has a unique number, its *ballot*. If two survivors
-//! were recovered separately, the group has two *forks*. Group 0 follows the fork with the greater ballot. But an
-//! operator may decide to keep the other fork, so a leader that knows of a fork keeps repeating its report. Group 0
-//! switches to that fork once the nodes of the known fork are reachable, but no leader of the known fork answers.
+//! A group's *history* lists its forced recoveries. Each recovery has a unique number, its *ballot*.
+//!
+//! If two survivors were recovered separately, the group has two *forks*. Group 0 follows the fork with the greater
+//! ballot, the *known* fork. But an operator may decide to keep the other fork, so its leader keeps repeating its
+//! report. Group 0 then *probes* the known fork by asking its voters for a report. It switches forks if their nodes are
+//! reachable, but no leader answers.
 
 use super::automatic::adopted;
 use super::mirror::PlacementMirror;
@@ -28,6 +30,7 @@ const PROBE_PAUSE_TICKS: u64 = 90;
 #[derive(Debug, Default)]
 pub(super) struct ForkProbe {
     probe_count: u32,
+    /// The earliest tick for the next probe.
     next_tick: u64,
 }
 

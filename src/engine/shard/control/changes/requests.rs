@@ -66,7 +66,7 @@ impl Changes {
     }
 
     /// Handles an operator's order. For a dry run, returns the moves that the order would cause. Otherwise proposes
-    /// them, and returns an empty list once a repeated request finds nothing left to propose.
+    /// them and fails with `NOT_READY`. Once a repeated request finds nothing left to propose, returns an empty list.
     pub(crate) fn order<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -285,7 +285,8 @@ impl PlacementDriver {
             } => groups_of(system, keyspace)?.and_then(|groups| {
                 let plan =
                     orders::alter(mirror, &mut layout, keyspace, &groups, *replicas, *passive)?;
-                // The targets go first. Otherwise the groups would grow again if only some entries were committed.
+                // Remove the targets of automatic growth first. Otherwise the groups would grow again if only some of
+                // the entries were committed.
                 let mut edits =
                     replicas.map_or_else(Vec::new, |_| growth::remove_targets(mirror, &groups));
                 edits.extend(edits_of(plan));

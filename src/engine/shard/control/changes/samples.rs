@@ -24,7 +24,9 @@ pub(super) struct Sample {
     /// The placement of each group, indexed by group id.
     pub(super) placements: Vec<Placement>,
     pub(super) policies: Policies,
+    /// The liveness of individual nodes. A node that is not listed is live.
     pub(super) silent: BTreeMap<NodeId, Liveness>,
+    /// The forced recoveries of group 0.
     pub(super) history: History,
     pub(super) shard_groups_max: usize,
 }

@@ -28,8 +28,8 @@ use std::collections::{BTreeMap, VecDeque};
 /// The maximum number of active steps in which one node gains or loses a replica. Further groups wait.
 /// Test: `each_node_has_a_bounded_number_of_steps`.
 pub(super) const STEPS_PER_NODE_MAX: usize = 64;
-/// The maximum number of steps that start for one node in one round. The sizes of their replicas are only known in a
-/// later round.
+/// The maximum number of steps that start for one node in one round (one call of `StepQueue::start`). `LEFT_BYTES_MAX`
+/// cannot limit them, because the sizes of their replicas are not known yet.
 const STARTS_PER_NODE_MAX: usize = 16;
 /// The maximum number of active query steps in the whole cluster. They need a limit of their own, because a repeated
 /// query step may go to all nodes.
@@ -43,8 +43,8 @@ const REPEAT_TICKS: u64 = 50;
 /// The time without progress after which a group counts as stuck.
 const STUCK_TICKS: u64 = 500;
 
-/// How often the copying to a new replica may start over and still count as progress. After that, only exceeding the
-/// previous maximum of copied bytes counts.
+/// The maximum number of times that the copying to a new replica may start over and still count as progress. After
+/// that, the copying makes progress only when it gets further than ever before.
 /// Test: `a_filling_that_begins_again_and_again_is_stuck`.
 const SETBACKS_MAX: u32 = 2;
 
@@ -73,18 +73,20 @@ impl FillProgress {
 /// The state of the step that is in progress for one group.
 #[derive(Debug)]
 struct ActiveStep {
-    /// The index of the entry of group 0 that set the wanted members which this step carries. `None` for a query step.
+    /// The index of the entry in group 0 that set the wanted members. `None` for a query step.
     at: Option<Index>,
     /// The nodes against whose limits this step counts.
     nodes: Vec<NodeId>,
     leader: Option<NodeId>,
     /// The group's newest known configuration. Group 0 may not have recorded it yet.
     expected: Revision,
+    /// The tick at which the step was last sent. `None` if it is due at once.
     sent_tick: Option<u64>,
     /// The tick at which the step started, or at which the configuration or the copying to a new replica last advanced.
     progress_tick: u64,
     /// The tick at which the group's leader last reported.
     answered_tick: Option<u64>,
+    /// The reason why the group's leader is holding the change back, from its last report.
     hold: Option<Hold>,
     /// The bytes that the group's new replicas have received, and the bytes that they still lack.
     filling: Option<(u64, u64)>,

@@ -1,8 +1,10 @@
 //! Holds the node's manifest in memory, and writes changes of it to disk.
 //!
-//! The manifest is the file that says who the node is: its cluster, its node number, and how to find its peers. It also
-//! records up to which entry of group 0 (the metadata group) the node has created its replicas of new groups, so that
-//! no replica is created twice.
+//! The manifest is the file that says who the node is: its cluster, its node number, and how to find its peers.
+//!
+//! Groups are created by entries in the log of group 0 (the metadata group), and each node then creates its own
+//! replicas of them. The manifest records the last such entry that the node has carried out, so that no replica is
+//! created twice.
 //!
 //! Only shard 0 writes the manifest, in a background task, and one write at a time. A caller that finds a write in
 //! progress tries again later. The other shards have a copy in memory.
@@ -25,8 +27,8 @@ pub(crate) struct Manifest<D: Disk> {
     /// The genesis (initial configuration) of the cluster that this node is forming, until the manifest names that
     /// cluster.
     forming: Option<Genesis>,
-    /// The encoded list of nodes whose data directory was replaced, if the manifest does not have that list yet. Only
-    /// clusters without a node table need it.
+    /// The encoded list of nodes whose data directory was replaced, if the manifest does not have that list yet. Later
+    /// cluster versions track replacements in the node table instead: see `nodes`.
     unwritten_replacements: Option<Vec<u8>>,
 }
 
@@ -197,8 +199,7 @@ impl<D: Disk> Manifest<D> {
         self.current = manifest;
     }
 
-    /// Records that the durable manifest on shard 0 covers the creations of replicas up to the entry `created` of group
-    /// 0.
+    /// Records that shard 0 has made a manifest durable whose `created_up_to` is at least `created`.
     pub(crate) fn on_covered(&mut self, created: Index) {
         self.current.created_up_to = created.max(self.current.created_up_to);
     }

@@ -33,8 +33,8 @@ pub(crate) fn answer<S: Environment>(
     else {
         return Ok(Ok(in_force));
     };
-    // Also consider the group's own rules (cluster version). If the node's replica of group 0, the metadata group, is
-    // damaged, the node knows the rules only from its other groups.
+    // Also consider the cluster version (`Rules`) that this group has applied. The node normally learns the version
+    // from group 0, the metadata group, but its replica of that group may be damaged.
     if context.rules().max(host.rules()) < Rules::TRUST {
         return Ok(Err(format!(
             "that needs rules {}; see `margay upgrade finalize`",

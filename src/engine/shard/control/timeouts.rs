@@ -1,5 +1,5 @@
 //! Applies the cluster settings for the election timeout and for leader leases to this node. Shard 0 reads the settings
-//! from group 0 (the metadata group), and sends them to the other shards.
+//! from group 0 (the metadata group), and sends them to the other shards as an *order* (`TimingSettings`).
 //!
 //! A follower that has heard its leader *promises* not to vote or campaign for one election timeout, even across a
 //! restart. The leader's lease relies on that promise. If the timeout were simply lowered, a new leader could be
@@ -11,9 +11,9 @@
 //!                                                                    └──> the manifest file stores the timeout
 //! ```
 //!
-//! After a restart, a node stays silent for the timeout in its manifest, which is at least as long as any promise that
-//! it has made. During a change, heartbeats use the shorter of the old and the new interval, because nodes learn of the
-//! change at different times.
+//! After a restart, a node neither votes nor campaigns for the timeout in its manifest, which is at least as long as
+//! any promise that it has made. During a change, heartbeats use the shorter of the old and the new interval, because
+//! nodes learn of the change at different times.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -86,7 +86,7 @@ impl Timeouts {
         };
         let (replica, host) = (&group.replica, &group.machine.host);
         let applied = host.applied_index();
-        // After a restart, or after the replica's state was rebuilt, wait until the replica has caught up. It first
+        // After a restart, or if the applied index has gone back, wait until the replica has caught up. It first
         // replays old settings, with which group 0 might never elect a leader.
         let is_new = match self.read {
             Some(read) if read <= applied => read < applied,
@@ -125,8 +125,8 @@ impl Timeouts {
         manifest: &mut Manifest<S::Disk>,
         order: &mut TimingSettings,
     ) {
-        // Do nothing until the settings have been read. Under older cluster versions they never are: no lease relies on
-        // a promise there, and nothing new may be written to the manifest.
+        // Do nothing until the settings have been read. Before `Rules::READERS` they are never read: leases do not rely
+        // on promises then, and the manifest must keep its old format.
         let Some(kept) = manifest.durable_timeout().filter(|_| self.read.is_some()) else {
             return;
         };

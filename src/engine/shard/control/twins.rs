@@ -2,7 +2,11 @@
 //!
 //! Twins arise when a data directory is copied and both copies are started. If both took part, the node could vote
 //! twice in one term. Each process has its own *boot id*, and sends it in its *hello* (the handshake of a connection).
-//! The hello also has the number of moves to a new address that the directory has confirmed.
+//! The hello also says how many times the directory was moved to a new address.
+//!
+//! While two processes keep connecting, the network layer *probes* the node's address to see which of them answers
+//! there. The other process is a *known copy* from then on. It loses its connection, and does not get it back while the
+//! real node restarts.
 //!
 //! ```text
 //!   hello ─┬─ fewer moves than the node has confirmed ──────────> refused for good
@@ -12,18 +16,13 @@
 //!          └─ otherwise ────────────────────────────────────────> admitted
 //! ```
 //!
-//! While two processes keep connecting, the network layer *probes* the node's address to see which of them answers
-//! there. The other process is a *known copy* from then on. It loses its connection, and does not get it back while the
-//! real node restarts.
-//!
 //! Refusing a hello has no effect on any replica, so even copies of all nodes cannot stop the originals.
 //!
-//! A process may also return after its twin has acted in its name. It has not restarted, so it would not run the
-//! startup check for lost votes and entries. Therefore the members of its groups send each process that connects the
-//! promises that they remember of it. If its replica has less, it is *fenced* like a replica on a rolled-back disk: it
-//! stops voting until its leader readmits it.
+//! A process may also return after its twin has voted or acknowledged entries in its name. It has not restarted, so no
+//! startup check notices that. Therefore other members tell each process that connects which votes and entries they
+//! remember from its node. A replica that lacks any of them stops voting until its leader readmits it.
 //!
-//! Limitation: two copies that no node sees at the same time cannot be distinguished.
+//! Limitation: two copies cannot be distinguished unless some node sees both at the same time.
 
 use crate::codes::Code;
 use crate::shard::parts::reason::reason;
@@ -38,7 +37,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How long the health report names a refused process after its last hello, in ticks.
 const REPORT_TICKS: u64 = 500;
 
-/// The time that is allowed for a probe, and for a node that a recovery gave up to exit after it was probed, in ticks.
+/// The time that is allowed for a probe, in ticks. A node that a forced recovery has excluded gets the same time to
+/// exit after it was probed.
 const PROBE_TICKS: u64 = 150;
 /// The maximum number of known copies that are remembered for each node. If a forgotten copy keeps connecting, it is
 /// detected again.
@@ -61,8 +61,8 @@ pub(crate) struct Twins {
     copies: BTreeMap<NodeId, Vec<ProcessLife>>,
     /// For each probed node, the process that last answered at the node's address.
     answering: BTreeMap<NodeId, ProcessLife>,
-    /// The ticks of the first and the last answer from each node that a forced recovery gave up but that still runs, by
-    /// its address.
+    /// The nodes that a forced recovery has given up (excluded from the cluster), but that still answer probes. Maps
+    /// the address of each to the ticks of its first and last answer.
     given_up: BTreeMap<String, (u64, u64)>,
 }
 
@@ -264,9 +264,11 @@ impl Twins {
             .is_some_and(|it| it.contains(&boot_id))
     }
 
-    /// Returns the connected peers that must be disconnected: known copies, and processes whose hello had fewer moves
-    /// than the node has confirmed since. The latter include the moved node itself, which states its new count when it
-    /// reconnects.
+    /// Returns the connected peers that must be disconnected:
+    ///
+    /// * known copies;
+    /// * processes whose hello stated fewer moves than their node now has. That includes the moved node itself, which
+    ///   states its new count when it reconnects.
     pub(crate) fn displaced<S: Environment>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
         let is_displaced = |peer: &PeerId, admitted: &AdmittedProcess| {
             let is_copy = admitted

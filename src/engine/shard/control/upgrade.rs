@@ -1,8 +1,8 @@
 //! Finalizes upgrades. It raises the *rules* (the cluster version) and the versions of state machines in group 0, the
 //! metadata group, and passes them on to all shards.
 //!
-//! It also raises the format of the node's manifest file before the first record of a newer version is written. From
-//! then on, older binaries refuse the data directory. `replica::versions` describes the whole procedure, and raises the
+//! Before a log record of a newer version is written, it also raises the format of the node's manifest file. From then
+//! on, older binaries refuse the data directory. `replica::versions` describes the whole procedure, and upgrades the
 //! other groups.
 
 use crate::shard::control::SystemGroup;
@@ -45,8 +45,8 @@ pub(crate) fn learn<S: Environment>(
     }
 }
 
-/// Starts to write the manifest in a newer format, if a record is waiting for that format. Other shards forward the
-/// request to shard 0, which notifies them when the write is durable.
+/// Starts to write the manifest in a newer format, if a log record cannot be written without that. Other shards forward
+/// the request to shard 0, which notifies them when the write is durable.
 pub(crate) fn raise_format<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     manifest: &mut Manifest<S::Disk>,

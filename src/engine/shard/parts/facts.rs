@@ -24,14 +24,15 @@ pub struct NodeFacts {
     pub driver: IoReport,
     /// The node's settings that affect performance, as names and values.
     pub settings: Vec<(String, String)>,
-    /// The node's settings for founding a cluster, and for its door (the proxy that serves the etcd API).
+    /// The node's settings for founding a cluster, and for the proxy that serves the etcd API.
     pub services: Services,
     /// The Raft options of the node's replicas: their replication windows, and the election timeout that applies unless
     /// the cluster sets one.
     pub raft: Options,
     /// The lower bound of the node's election timeout, which also overrides the cluster's setting.
     pub election_timeout_min: Ticks,
-    /// Whether the host is known to run without a hypervisor, which could stop its clock.
+    /// Whether the host is known to run without a hypervisor. Leases depend on this, because a hypervisor can stop the
+    /// clock.
     pub is_bare_metal: bool,
     /// How many ticks a replica leads a group before it hands over to the group's preferred leader.
     pub rebalance_delay_ticks: u64,
@@ -44,7 +45,8 @@ pub struct NodeFacts {
 }
 
 impl NodeFacts {
-    /// Returns a warning if the node's listen address cannot be `known`, the `host:port` that the cluster has for it.
+    /// Returns a warning if the node's listen address does not match `known`, the `host:port` that the cluster has for
+    /// the node.
     pub(crate) fn listens_elsewhere(&self, known: &str) -> Option<String> {
         is_elsewhere(&self.address, known).then(|| {
             format!(

@@ -15,11 +15,13 @@ use std::sync::Arc;
 /// A shard's knowledge of the groups that group 0 has created and deleted.
 #[derive(Debug, Default)]
 pub(crate) struct GroupInventory {
-    /// The latest census. `None` until group 0 has again applied the creations that this node carried out earlier, and
-    /// while the cluster's version is too old to have stamps.
+    /// The latest census. It is `None` while the cluster's version is too old to have stamps. After a restart, it is
+    /// also `None` until the local replica of group 0 has replayed the creations that this node has already carried
+    /// out.
     census: Option<Arc<Census>>,
-    /// After a forced recovery of group 0, the census counts as complete for all group ids up to this one. Comparing
-    /// indexes is not enough then: a lost entry may have created a group at an index that the census never reaches.
+    /// The census covers all group ids up to this one, whatever the index at which they were created. That matters
+    /// after a forced recovery of group 0: a lost entry may have created a group at an index that the census never
+    /// reaches.
     last_group: GroupId,
     /// The deleted replicas whose removal is not durable yet, each with the log batch that records the removal.
     removing: BTreeMap<GroupId, Sequence>,

@@ -18,6 +18,7 @@ const TURN_NS_MAX: u64 = 2 * HEARTBEAT_NS;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ObservedTime {
     passed_ns: u64,
+    /// The reading of the shard's clock in the previous turn.
     seen_ns: u64,
 }
 
@@ -50,7 +51,9 @@ impl ObservedTime {
 /// The clock that gives the entries of one group their log time, while this replica leads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogClock {
+    /// The log time at which this clock started.
     inherited: LogTime,
+    /// The observed time at which this clock started, plus the time for which it has been stopped.
     since_ns: u64,
     /// The observed time at which the clock was stopped, or `u64::MAX` while it runs.
     stopped_ns: u64,

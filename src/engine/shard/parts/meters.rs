@@ -28,7 +28,8 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// The indexes of the first and the last bounded bucket that `buckets` returns. They end at about 1 µs and 17 s.
+    /// The range of `counts` that `buckets` reports in detail. Its first bucket ends at about 1 µs, and its last at
+    /// about 17 s.
     const SHOWN: (usize, usize) = (9, 33);
 
     #[inline]
@@ -97,6 +98,7 @@ pub struct Counts {
     /// The latencies of commands at the leader, from the iteration of the event loop that appends a command to the
     /// iteration that applies it.
     pub commands: Latencies,
+    /// The times that state machines took to apply entries.
     pub applies: Latencies,
     /// The latencies of durable log writes. If writes overlap, only the first is timed.
     pub writes: Latencies,
@@ -127,11 +129,12 @@ impl Counts {
 pub(crate) struct Meters {
     stages: StageSampler,
     counts: Counts,
-    /// The total time of long write delays since `take_delays_ns`. The first value was caused by the disk budget (the
-    /// configured limits of IOPS and bandwidth), and the second by the device.
+    /// The total duration of long write delays since the last call of `take_delays_ns`, by cause:
+    ///
+    /// * first, the disk budget (the configured limits of IOPS and bandwidth);
+    /// * second, the device.
     delays_ns: (u64, u64),
-    /// The part of the last write's duration that the disk budget explains, because the write was large or exceeded the
-    /// budget.
+    /// How long the last write is expected to take on a device that is exactly as fast as the disk budget.
     expected_ns: u64,
     newest_submitted: Sequence,
     /// The write that is being timed, and when it began.
@@ -174,6 +177,7 @@ impl Meters {
         std::mem::take(&mut self.delays_ns)
     }
 
+    /// Records that a log write was held back for `held_ns`, of which the disk budget caused `by_budget_ns`.
     pub(crate) fn on_write_held(
         &mut self,
         (held_ns, by_budget_ns): (u64, u64),

@@ -13,11 +13,12 @@ pub(crate) struct NodeStates {
     pub(crate) revision: Revision,
     /// The rows of the nodes that are not gone, sorted by node number.
     pub(crate) rows: Vec<NodeRow>,
-    /// The rows of gone nodes that might still form a quorum of the cluster as it was before a forced recovery. A row
-    /// is left out if a current member has its address.
+    /// The rows of gone nodes that may have missed a forced recovery, and so could still form a quorum among
+    /// themselves. A row is left out if a current member has its address.
     pub(crate) given_up: Vec<NodeRow>,
+    /// How many times each data directory is known to have moved.
     pub(crate) moves: MoveCounts,
-    /// The number of confirmed moves that this node states when it opens a connection.
+    /// The number of its own moves that this node states when it opens a connection.
     pub(crate) own_moves: u32,
 }
 
@@ -32,7 +33,7 @@ impl NodeStates {
         self.rows.get(at.ok()?)
     }
 
-    /// Returns the number of moves that the data directory of a node is known to have confirmed.
+    /// Returns how many times the data directory of a node is known to have moved.
     pub(crate) fn confirmed_moves(&self, node: NodeId) -> u32 {
         self.row_numbered(node)
             .map_or(0, |row| self.moves.of(row.incarnation))
@@ -66,8 +67,8 @@ impl NodeStates {
         &self.revision
     }
 
-    /// Asserts that the rows are sorted by node number, which the binary search needs, and that no gone node has a row,
-    /// which would admit it as a peer.
+    /// Asserts that the rows are sorted by node number, as the binary search requires. Also asserts that no gone node
+    /// has a row, because a row admits a node as a peer.
     pub(crate) fn check_invariants(&self) {
         let rows = &self.rows;
         assert!(

@@ -1,11 +1,13 @@
 //! The messages that a shard has for operators.
 //!
-//! A notice becomes a line in the node's text log when an event happens. If the event is a lasting problem,
-//! `margay health` shows the same text as a reason. This file has the texts of many notices, and the queue in which
-//! they wait for the text log.
+//! A notice becomes a line in the node's text log when an event happens. For some lasting problems, `margay health`
+//! shows the same text. This file has the texts of many notices, and the queue in which they wait for the text log.
 //!
-//! In the texts, a *machine* is a group's state machine, and *group 0* is the group that stores the cluster's metadata.
-//! *Kept entries* are log entries that a machine keeps as part of its state.
+//! Terms in the texts:
+//!
+//! * A *machine* is a group's state machine.
+//! * *Group 0* is the group that stores the cluster's metadata.
+//! * *Kept entries* are log entries that a machine keeps as part of its state.
 
 use crate::codes::Code;
 use crate::shard::stored::recovery::DamagedGroup;
@@ -70,6 +72,7 @@ impl Notice {
         }
     }
 
+    /// Reports that a group is slowed down to save memory, until its checkpoint is written.
     pub(crate) fn of_slowing(group: GroupId) -> Self {
         Self {
             code: Code::LittleMemory,
@@ -78,6 +81,7 @@ impl Notice {
         }
     }
 
+    /// Reports that a replica rebuilds its state, because the node's memory is fragmented.
     pub(crate) fn of_repacking(group: GroupId) -> Self {
         Self {
             code: Code::MemberBehind,
@@ -154,8 +158,8 @@ impl Notice {
         Self { code, group, text }
     }
 
-    /// Reports that another node has a different group with the same id. The *stamps* of the two groups distinguish
-    /// them.
+    /// Reports that another node has a different group with the same id. A *stamp* is a number that distinguishes such
+    /// groups.
     pub(crate) fn of_other_group(
         group: GroupId,
         own: Stamp,
@@ -192,7 +196,8 @@ impl Notice {
         }
     }
 
-    /// Reports that a state which this replica needs cannot be used here. `state` names it by its source.
+    /// Reports that this replica cannot use a state that it needs. `state` is a phrase that says where the state came
+    /// from.
     pub(crate) fn of_unusable_state(group: GroupId, state: &str, reason: &str) -> Self {
         Self {
             code: Code::MemberBehind,
@@ -201,9 +206,13 @@ impl Notice {
         }
     }
 
-    /// Reports why a replica no longer counts towards quorums. It is either *fenced* (it may have forgotten votes or
-    /// entries) or *split* (its log has diverged from another member's). `by` is the node that revealed the problem.
-    /// Returns `None` if the replica is intact.
+    /// Reports why a replica no longer counts towards quorums. Returns `None` if the replica is intact. Otherwise it
+    /// is:
+    ///
+    /// * *fenced*: it may have forgotten votes or entries; or
+    /// * *split*: its log has diverged from another member's.
+    ///
+    /// `by` is the node that revealed the problem.
     pub(crate) fn of_standing(
         group: GroupId,
         replica: &Replica,
@@ -217,8 +226,8 @@ impl Notice {
         let by = by.map_or_else(|| "another node".to_owned(), |node| format!("node {node}"));
         let last = replica.last_index();
         let evidence = replica.evidence();
-        // Evidence without a term means that this replica was removed from its group. The members remember no term of a
-        // removed replica, only how far the group has advanced without it.
+        // The evidence is what another member remembers of this replica. If it has no term, this replica was removed
+        // from its group, because members remember no term of a removed replica.
         let has_left = evidence.is_some_and(|it| it.promises.answered.number() == 0);
         if code == Code::ReplicaForgot && has_left {
             let (code, group) = (Code::ReplicasLeft, Some(group));
@@ -375,6 +384,7 @@ impl Notices {
         }
     }
 
+    /// Returns the last transient problem, if it was logged within `TRANSIENT_NS`.
     pub(crate) fn transient(&self, now_ns: u64) -> Option<Notice> {
         let (notice, reported_ns) = self.transient.as_ref()?;
         (now_ns.saturating_sub(*reported_ns) < TRANSIENT_NS).then(|| notice.clone())

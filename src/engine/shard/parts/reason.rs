@@ -5,7 +5,7 @@ use crate::codes::Code;
 use margay_types::{GroupId, ShardId};
 use margay_wire::admin::HealthReason;
 
-/// The maximum number of groups that a reason lists as still needing the oldest segment of the log.
+/// The maximum number of groups that a reason names as preventing the removal of the log's oldest segment file.
 pub(crate) const HOLDERS_NAMED_MAX: usize = 4;
 
 /// Returns the health reason for a problem of a shard.

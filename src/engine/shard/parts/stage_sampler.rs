@@ -15,13 +15,17 @@ const FOLLOWED_MAX: usize = 4;
 /// The age at which a sample is discarded. This is needed because an entry is never reported as applied if its leader
 /// has stepped down.
 const SAMPLE_TIMEOUT_NS: u64 = 2_000_000_000;
+/// The time of a stage that a sample has not reached.
 const NOT_YET: u64 = u64::MAX;
 
+/// The times at which a sampled entry reached each stage.
 #[derive(Debug)]
 struct Sample {
     entry: (GroupId, Index),
+    /// The log batch that contains the entry.
     batch: Sequence,
     appended_ns: u64,
+    /// Not a point in time, but a duration: how long the write pacer held the batch back.
     paced_ns: u64,
     submitted_ns: u64,
     durable_ns: u64,
@@ -61,7 +65,8 @@ impl StageSampler {
         }
     }
 
-    /// Called when a log write begins that the write pacer held back for `held_ns`.
+    /// Called when a log write begins. The write pacer, which limits the rate of writes, has held it back for
+    /// `held_ns`.
     pub(super) fn on_held(&mut self, held_ns: u64, now_ns: u64) {
         for sample in self
             .followed
@@ -93,8 +98,8 @@ impl StageSampler {
 
     /// Completes the sample of an applied entry, if there is one, and adds the time of each stage to the totals.
     ///
-    /// `held_since_ns` is the time since which the write pacer has been holding back the log's next write, if it is.
-    /// The entry may be in that write, because the followers can commit it without the leader's disk.
+    /// If the write pacer is holding back the log's next write, `held_since_ns` says since when. The entry may be in
+    /// that write, because the followers can commit it without the leader's disk.
     #[cold]
     pub(crate) fn on_applied(
         &mut self,

@@ -2,11 +2,13 @@
 //!
 //! Operators can change the timeout while the cluster runs, but leases depend on it. A follower promises its leader not
 //! to vote or campaign for a certain time (`sticky_ticks_max`), and the leader serves reads without a quorum on the
-//! strength of that promise. So a replica must never promise more than its timeout, nor more than the timeout that it
-//! would have after a restart. That second timeout is stored in the *manifest*, the file with the node's identity.
+//! strength of that promise. So the promise must not exceed either of two timeouts:
 //!
-//! A change therefore has a transition period, in which replicas use the longer of the two timeouts and the shorter of
-//! the two heartbeat intervals. Shard 0 directs the change for all shards of the node: see `control::timeouts`.
+//! * the current one;
+//! * the one that applies after a restart, which is stored in the node's *manifest* file.
+//!
+//! A change therefore has a transition period. In it, replicas use the longer of the old and the new timeout, and the
+//! shorter heartbeat interval. Shard 0 directs the change for all shards of the node: see `control::timeouts`.
 
 use crate::limits::TICK_NS;
 use crate::shard::parts::facts::NodeFacts;
@@ -28,6 +30,7 @@ const TIMEOUT_CHANGE_TICKS_MIN: u64 = 100;
 pub(crate) struct TimingSettings {
     /// The number of times that `timeout` has changed.
     pub(crate) change: u64,
+    /// The election timeout.
     pub(crate) timeout: Ticks,
     /// A lower bound for the election timeout that the node would have after a restart.
     pub(crate) durable: Ticks,
@@ -37,6 +40,7 @@ pub(crate) struct TimingSettings {
 /// The timeouts of a shard.
 #[derive(Debug)]
 pub(crate) struct Timing {
+    /// The latest settings from shard 0.
     order: TimingSettings,
     /// The Raft options, which all replicas of the shard share.
     options: Arc<Options>,

@@ -8,8 +8,8 @@
 use crate::storage::node_manifest;
 use margay_types::Rules;
 
-/// The versions of built-in machines that earlier releases support. Each row has a machine, a version of the rules, and
-/// the machine's newest version in the last release before those rules.
+/// The versions of built-in machines that earlier releases support. A row `(machine, rules, version)` says that the
+/// last release without `rules` supports `machine` up to `version`.
 const RELEASED: [(&str, Rules, u32); 5] = [
     ("map", Rules::MEMBERS, 3),
     ("kv", Rules::TRUST, 1),
@@ -45,18 +45,18 @@ impl Versions {
         self.rules
     }
 
-    /// Returns whether `later` has higher rules, or a higher version of any machine. Versions are never lowered, so
-    /// these versions then precede `later`.
+    /// Returns whether `later` has higher rules than `self`, or a higher version of any machine.
     pub(crate) fn are_before(&self, later: &Self) -> bool {
         let is_lower = |(name, version): &(String, u32)| self.of(name) < Some(*version);
         self.rules < later.rules || later.machines.iter().any(is_lower)
     }
 
-    /// Returns the newest version of `machine` that this node offers, out of the range that its binary supports.
+    /// Returns the highest version of `machine` that this node proposes for use. The binary supports the versions
+    /// `oldest` to `newest`.
     ///
-    /// Nodes can go back to the previous release until the rules are raised. So the first keyspace of a machine must
-    /// not get a version that the previous release lacks, and the offer is capped by `RELEASED`. There is no cap under
-    /// `Rules::FIRST`, where a first keyspace normally gets the oldest version.
+    /// Nodes can go back to the previous release until the rules are raised. So a machine that has no version yet must
+    /// not start with one that the previous release lacks, and the result is capped by `RELEASED`. There is no cap
+    /// under `Rules::FIRST`, where a machine normally starts with its oldest version.
     pub(crate) fn offered(&self, machine: &str, (oldest, newest): (u32, u32)) -> u32 {
         let is_first = self.rules > Rules::FIRST && self.of(machine).is_none();
         let bounds = RELEASED
@@ -93,8 +93,8 @@ impl Default for ManifestFormat {
 }
 
 impl ManifestFormat {
-    /// Returns whether records of these rules may be written now. If not, the caller must wait, and the format that the
-    /// records need is noted for `take_wanted`.
+    /// Requests the format that records of these rules need, and returns whether the manifest already has it. If not,
+    /// the caller must wait, and `take_wanted` returns the request.
     pub(crate) fn request(&mut self, rules: Rules) -> bool {
         let needed = node_manifest::format_of(rules);
         if self.written < needed {
@@ -103,8 +103,8 @@ impl ManifestFormat {
         self.written >= needed
     }
 
-    /// Returns whether the manifest already has the format of these rules. This serves as evidence that the rules were
-    /// in force on this node. Group 0 stores the current rules, but its replica may be damaged.
+    /// Returns whether the manifest already has the format of these rules. That shows that the rules were in force on
+    /// this node, even if its replica of the cluster's metadata is damaged.
     pub(crate) fn knows(self, rules: Rules) -> bool {
         self.written >= node_manifest::format_of(rules)
     }

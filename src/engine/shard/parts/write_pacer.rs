@@ -26,11 +26,13 @@ pub(crate) enum WriteDecision {
     Wait,
 }
 
+/// A write that is being held back.
 #[derive(Clone, Copy, Debug)]
 struct Hold {
     since_ns: u64,
     /// The time from which the budget allows the write.
     booked_ns: u64,
+    /// The time for which the caller was last told to set its timer.
     wake_ns: Option<u64>,
 }
 
@@ -38,14 +40,15 @@ struct Hold {
 pub(crate) struct WritePacer {
     budget: Option<Arc<DiskBudget>>,
     interval_ns: u64,
-    /// The last batch whose write has begun. `submitted_ns` is the time at which it began.
+    /// The last batch whose write has begun.
     submitted: Sequence,
+    /// The time at which the last write began.
     submitted_ns: u64,
     hold: Option<Hold>,
     /// Batches up to this one are written without a hold.
     urgent: Sequence,
-    /// The newest batch that was waiting at a certain time, and that time. All batches up to it are due at most
-    /// `hold_ns_max` after that time. This bounds the wait of a batch that is queued behind full batches.
+    /// A batch, and a time at which it was already waiting. This batch and all earlier ones are due at most
+    /// `hold_ns_max` after that time. That bounds the wait of a batch that is queued behind full batches.
     queued: (Sequence, u64),
     overdrawn_until_ns: u64,
 }
@@ -64,6 +67,7 @@ impl WritePacer {
         self.budget.is_some() || self.interval_ns > 0
     }
 
+    /// Lets all batches up to `batch` be written without a hold.
     pub(crate) fn hurry(&mut self, batch: Sequence) {
         self.urgent = batch;
     }
@@ -72,6 +76,7 @@ impl WritePacer {
         self.hold.map(|it| it.since_ns)
     }
 
+    /// Returns whether the minimum interval since the last write is still running.
     pub(crate) fn is_in_interval(&self, now_ns: u64) -> bool {
         now_ns < self.submitted_ns + self.interval_ns
     }
@@ -88,9 +93,9 @@ impl WritePacer {
 
     /// Returns whether enough time has passed since the last write for the log to count as idle.
     ///
-    /// An idle log writes a *witness*, a record that confirms that earlier batches are durable. A busy log is also
-    /// empty for a moment after each write, but a witness at that moment would use up the budget for the next real
-    /// batch.
+    /// An idle log writes an extra record, which confirms that earlier batches are durable. A busy log also has nothing
+    /// to write for a moment after each write. It must not count as idle then, because the extra record would use up
+    /// the budget for the next real batch.
     pub(crate) fn is_idle(&self, hold_ns_max: u64, now_ns: u64) -> bool {
         let cost_ns = self
             .budget

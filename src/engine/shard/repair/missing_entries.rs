@@ -226,6 +226,7 @@ impl Repairs {
         }
     }
 
+    /// Queues a repair if the replica lacks only entries. Otherwise just stores the details of the damage.
     fn wait_for_others(&mut self, damage: Box<LogDamage>, origin: (Index, Stamp)) {
         if damage.lacks_only_entries {
             self.pending.wait(damage, origin);
@@ -240,6 +241,7 @@ impl Repairs {
         }
     }
 
+    /// Starts to read a repaired replica from disk in the background, so that it can start.
     pub(crate) fn read_repaired<S: Environment>(
         &mut self,
         context: &ShardContext<S>,

@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | `scrub` | finds damage while the data is still in memory, so that it can be written again |
 //! | `missing_entries` | a replica that lacks only log entries fetches them from any member |
-//! | `replacement_requests` | any other damaged replica is replaced, if the other members are a quorum |
+//! | `replacement_requests` | a replica that has lost data for good is replaced, if the others are a quorum |
 //! | `forced_recovery` | an operator lets the group continue with a single replica |
 //!
 //! A forced recovery is needed if no quorum is left. It is also needed if all members have lost a log entry that the
@@ -68,15 +68,14 @@ impl Repairs {
         self.pending.forget(group);
     }
 
-    /// Called when a member addresses a higher replica number than the local replica has. The local replica was
-    /// replaced earlier, and a rollback of the disk must have brought it back. The shard will request another
+    /// Called when a message for this node names a higher replica number than the local replica has. The local replica
+    /// was then replaced earlier, and a rollback of the disk must have brought it back. The shard will request another
     /// replacement.
     pub(crate) fn on_outdated(&mut self, group: GroupId) {
         self.pending.outdated.insert(group);
     }
 
-    /// Forgets the local replica of a group, because a new replica or a tombstone (the record of its removal) replaces
-    /// it.
+    /// Forgets the local replica of a group, because it was replaced by a new replica, or removed.
     pub(crate) fn on_replaced(&mut self, group: GroupId) {
         self.forget(group);
         self.pending.outdated.remove(&group);

@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(super) struct PendingRepair {
     pub(super) damage: Box<LogDamage>,
-    /// The index of the entry of group 0 (the metadata group) that created the group, and the group's stamp. Together
-    /// they distinguish groups that have the same id.
+    /// Distinguishes this group from any other that has had the same id. Consists of the index at which the cluster's
+    /// metadata group created it, and a number (its stamp) that it got then.
     pub(super) origin: (Index, Stamp),
-    /// How often the other members were asked since the last entry arrived.
+    /// How many times the other members were asked since the last entry arrived.
     attempts: u32,
     /// The log batch that contains the last missing entry. `None` while entries are still missing.
     intact_at: Option<Sequence>,
@@ -32,7 +32,7 @@ pub(super) struct PendingRepairs {
 
     /// The number of reads in flight for damaged replicas on other nodes.
     peer_reads: usize,
-    /// The groups whose members have recently addressed a higher replica number than the local replica has.
+    /// The groups whose local replica is outdated: a recent message for this node has named a higher replica number.
     pub(super) outdated: BTreeSet<GroupId>,
 }
 
@@ -140,6 +140,7 @@ impl PendingRepairs {
 }
 
 impl PendingRepair {
+    /// Records that some missing entries were appended to the log, the last of them in the batch `sequence`.
     pub(super) fn on_filled(&mut self, sequence: Sequence) {
         self.attempts = 0;
         self.intact_at = self.damage.hole().is_none().then_some(sequence);

@@ -1,7 +1,7 @@
 //! Asks a group's leader to replace a damaged replica, so that no operator is needed.
 //!
-//! A replica that lacks only log entries first tries to fetch them (see `missing_entries`). If it has other damage, or
-//! no member has the entries, it must be replaced. A damaged replica takes no part in Raft, so its shard asks on its
+//! A replica that lacks only log entries first tries to fetch them (see `missing_entries`). If it has lost other data,
+//! or no member has the entries, it must be replaced. A damaged replica takes no part in Raft, so its shard asks on its
 //! behalf:
 //!
 //! ```text
@@ -12,8 +12,8 @@
 //! The new replica gets a new replica number, so it does not matter which votes or entries the old one has lost. If too
 //! few other replicas are intact, the damaged replica is left as it is, because it may have entries that they lack.
 //!
-//! Restoring an older copy of a disk can bring back a replica that has since been replaced. This *outdated* replica's
-//! successor is then lost, and the shard requests a replacement in the same way.
+//! Restoring an older copy of a disk can bring back an *outdated* replica, which has since been replaced. It also
+//! erases the replica that replaced it. The shard then requests a replacement in the same way.
 
 use crate::limits::REPLACEMENT_REQUESTS_MAX;
 use crate::shard::parts::{Environment, PeerId};
@@ -81,8 +81,8 @@ impl Repairs {
                 .peers
                 .request_replacements(&requests, &mut context.outbox);
         }
-        // This counts an attempt, so it comes last. Each request for entries then has a second to be answered before
-        // the replica is considered unrepairable.
+        // `ask_for_missing` counts an attempt, so call it after the check of `may_be_repaired`. The last request for
+        // entries then has a second to be answered before the replica is considered unrepairable.
         self.ask_for_missing(context);
     }
 }

@@ -23,6 +23,7 @@ pub(super) struct Scrub {
     pass: ScrubPass,
     /// The time at which the next segment is read. 0 until `scrub_if_due` has set the first time.
     next_ns: u64,
+    /// Whether a segment is being read.
     is_under_way: bool,
     /// The time of the next check for missing files. `u64::MAX` while such a check is in progress.
     next_file_check_ns: u64,
@@ -154,8 +155,8 @@ impl Repairs {
     }
 }
 
-/// Returns the pause between two segments. It is chosen so that two passes fit into the period, because a new segment
-/// may just have missed a pass.
+/// Returns the pause between the reads of two segments. It is chosen so that two passes fit into `SCRUB_PERIOD_NS`,
+/// because a new segment may just have missed a pass.
 fn scrub_pause_ns<S: Environment>(context: &ShardContext<S>) -> u64 {
     SCRUB_PERIOD_NS / (2 * context.log.used_segments() as u64 + 2)
 }

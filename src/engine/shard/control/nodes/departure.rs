@@ -1,5 +1,6 @@
 //! Carries out the duties of a node that is draining or leaving. A *draining* node gives up its leaderships, for
-//! example before a reboot. A *leaving* node also gives up its replicas, and is then released from the cluster.
+//! example before a reboot. A *leaving* node also gives up its replicas, and is then released from the cluster. Both
+//! states are set in the *node table*, the cluster's list of its nodes.
 //!
 //! ```text
 //!   draining, leaving   each shard transfers its leaderships, and lets the other voters campaign first
@@ -31,11 +32,10 @@ const SHEDDING_PAUSE_TICKS_MAX: u64 = 3_000;
 /// A shard's state for the draining or leaving of its node.
 #[derive(Debug, Default)]
 pub(crate) struct Departure {
-    /// The last report of each shard: the revision of the node table by which it is leaving, and its number of
-    /// replicas. Only shard 0 collects these.
+    /// The last report of each shard: the revision of the node table that the shard had, and its number of replicas.
+    /// Only shard 0 collects these.
     held: BTreeMap<ShardId, (Revision, u32)>,
-    /// Whether the node was draining or leaving at the last check, so that its replicas let other voters campaign
-    /// first.
+    /// Whether the node was draining or leaving at the last check.
     was_shedding: bool,
     /// For each group whose leadership was transferred: the earliest tick for another transfer, and the length of that
     /// pause.
@@ -44,8 +44,10 @@ pub(crate) struct Departure {
 
 impl Departure {
     /// Transfers leaderships if the node table says that this node is draining or leaving. If the node is leaving, also
-    /// reports the remaining replicas. Called periodically. If `has_invited` is set, a replica that is being created on
-    /// an invitation counts as remaining.
+    /// reports the remaining replicas. Called periodically.
+    ///
+    /// `has_invited` says that the shard is creating a replica at the invitation of a group's leader. That replica
+    /// counts as remaining.
     pub(crate) fn follow_own_row<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -130,8 +132,7 @@ impl Departure {
         }
     }
 
-    /// Records a shard's report that it has `count` replicas left, and that it is leaving by the node table of
-    /// `revision`.
+    /// Records a shard's report that it has `count` replicas left. `revision` is that of the shard's node table.
     pub(crate) fn on_held(&mut self, shard: ShardId, revision: Revision, count: u32) {
         self.held.insert(shard, (revision, count));
     }

@@ -1,9 +1,9 @@
 //! Determines the nodes to which the shards of this node keep connections, and distributes that list from shard 0 to
 //! the other shards.
 //!
-//! Since rules (cluster version) 6, the list comes from the node's copy of the node table. Without a table, it comes
-//! from group 0 (the metadata group) or from the genesis (the cluster's initial configuration). It is then corrected by
-//! the known replacements of nodes: see `legacy_replacements`.
+//! From cluster version 6 on, the list comes from the node's copy of the node table. Without a table, it comes from
+//! group 0 (the metadata group) or from the genesis (the cluster's initial configuration). Such a list is then updated
+//! for the nodes whose data directory was replaced: see `legacy_replacements`.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -44,8 +44,8 @@ impl<D: Disk> NodeTableCopy<D> {
     ) {
         let nodes = self.node_states(context, table);
         if context.facts.shard != ShardId::FIRST {
-            // Other shards only set their own peers. The data that they read from disk suffices until shard 0 has
-            // started.
+            // Other shards only set their own peers. They use the nodes that they have read from disk until shard 0
+            // sends its list.
             return set_nodes(context, nodes);
         }
         let own = |nodes: &NodeStates| {
@@ -64,8 +64,8 @@ impl<D: Disk> NodeTableCopy<D> {
         set_nodes(context, nodes);
     }
 
-    /// Returns the node table by which this node finds its peers, with any newer addresses from an operator applied.
-    /// Returns `None` if no nodes are known.
+    /// Returns the node table that this node uses to find its peers. Addresses that an operator has set on this node
+    /// override older ones in the table. Returns `None` if no nodes are known.
     pub(super) fn dialed_table<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
@@ -131,8 +131,8 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// Returns the genesis with which group 0 was created. It still names the nodes when the local replica of group 0 is
-/// damaged or stopped, so the other groups need not wait for the repair of that replica.
+/// Returns the genesis with which group 0 was created. The genesis is available even if the local replica of group 0 is
+/// damaged or stopped. So the other groups can find their peers before that replica is repaired.
 fn genesis_found<S: Environment>(
     system: &SystemGroup<'_, S>,
     manifest: &Manifest<S::Disk>,

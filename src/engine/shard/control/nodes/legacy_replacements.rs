@@ -1,9 +1,8 @@
-//! Tracks replaced nodes in clusters whose rules (cluster version) are older than 6, and which therefore have no node
-//! table.
+//! Tracks replaced nodes in clusters older than cluster version 6, which have no node table.
 //!
-//! A *replacement* (`Placed`, or a *place* in the protocol) records that a node has a new data directory. A node learns
-//! of replacements from its replica of group 0 (the metadata group), and from peers that are further ahead. It stores
-//! those from group 0 in its manifest file, so that it finds its peers after a restart.
+//! A *replacement* (the type `Placed`) records that a node has a new data directory. A node learns of replacements from
+//! its replica of group 0 (the metadata group), and from peers that are further ahead. It stores those from group 0 in
+//! its manifest file, so that it finds its peers after a restart.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -18,8 +17,8 @@ use margay_wire::peer;
 
 impl<D: Disk> NodeTableCopy<D> {
     /// Adopts the replacements that the local replica of group 0 has applied. Called after that replica has applied
-    /// entries. After a restart the replica first replays older states, so nothing is done until it has caught up with
-    /// the manifest.
+    /// entries. After a restart the replica replays old entries, so this does nothing until the replica has reached the
+    /// index that the manifest records.
     pub(crate) fn learn_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -90,6 +89,7 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
+    /// Keeps the newest replacement of each node, and updates the peers if any has changed.
     fn follow_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -110,8 +110,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
         if is_changed {
             self.update_peers(system, manifest, repairs);
-            // After a restart, the node finds its peers by the entries that it knows to be committed. So make the
-            // replica save that knowledge soon.
+            // After a restart, the replica of group 0 applies only the entries that it knows to be committed, and the
+            // node finds its peers from those. So make the replica save its commit index soon.
             if let Some(group) = system.replica_mut() {
                 group.replica.write_memory_soon();
             }

@@ -10,9 +10,11 @@
 //!   a node that was refused ──┘                └─> the disk ──> if this node is marked as gone, it exits
 //! ```
 //!
-//! A table is committed state of group 0, so a node may take it from any node of its cluster. The table's revision
-//! includes the *history* of group 0, which lists its forced recoveries. Two separate recoveries create two *forks* of
-//! that history.
+//! A table is committed state of group 0, so a node may take it from any node of its cluster.
+//!
+//! If group 0 loses its quorum, an operator can recover it by force. The list of these recoveries is the *history* of
+//! group 0, and is part of a table's revision. If two sets of nodes are recovered separately, their histories are
+//! *forks*, and neither table is newer than the other.
 //!
 //! The submodules handle connections (`dialing`), joins and replacements (`replacement`, `legacy_replacements`),
 //! draining and leaving (`departure`), moved data directories (`moves`), and operators' requests (`requests`).
@@ -56,6 +58,7 @@ pub(crate) use requests::change_nodes;
 /// A node's own copy of the table that lists the cluster's nodes, together with the files that store it.
 #[derive(Debug)]
 pub struct NodeTableCopy<D: Disk> {
+    /// The content of the files: the table, and what this node has learned in addition, such as new addresses.
     kept: KeptNodes,
     /// The files that store the copy. `None` while a write is in progress.
     files: Option<ManifestFiles<D>>,
@@ -64,8 +67,8 @@ pub struct NodeTableCopy<D: Disk> {
     /// The nodes whose original data directory was replaced, as learned from group 0 and from peers. Used while there
     /// is no table.
     replacements: Vec<Placed>,
-    /// The number of moves to a new address that this data directory has durably confirmed. Peers must not hear of a
-    /// higher number, which a crash could take back.
+    /// How many times this data directory was moved to a new address, counting only moves that are recorded on disk.
+    /// This is the count that peers are told, because a crash cannot lower it.
     own_moves: u32,
     /// The warning about another fork of group 0, if this process has received a table from one.
     fork: Option<Notice>,
@@ -213,6 +216,7 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
+    /// Returns the reason why this node is gone from the cluster, or `None` if it is not gone.
     fn own_end<S: Environment<Disk = D>>(&self, context: &ShardContext<S>) -> Option<NodeEnd> {
         self.kept.end_of(context.facts.incarnation)
     }
@@ -285,8 +289,9 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Returns a frame with this node's table. Peers get this frame, and so does a node of this cluster after either
-    /// side has refused the connection. The result is empty if the copy has no table, or if this is not shard 0.
+    /// Returns a frame with this node's table. The frame is sent to peers. It is also sent to a node of this cluster
+    /// when the connection with that node is refused, by either side. The result is empty if the copy has no table, or
+    /// if this is not shard 0.
     pub(crate) fn introduction<S: Environment<Disk = D>>(
         &self,
         context: &ShardContext<S>,

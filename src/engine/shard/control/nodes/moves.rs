@@ -1,17 +1,19 @@
 //! Helps to distinguish a node from copies of its data directory.
 //!
 //! An operator moves a node by copying its directory to a new address, and may also copy nodes to rehearse a forced
-//! recovery. In both cases, two processes can claim to be the same node. The process at the address in the node table
-//! is the real one. This file has three mechanisms:
+//! recovery. In both cases, two processes can claim to be the same node. The real one is the process at the address in
+//! the node table (the cluster's list of its nodes).
 //!
-//! * Each data directory counts the *moves* that it has confirmed, and states the count when it connects. After a move,
-//!   the original directory has a lower count, and is refused.
+//! A rehearsal is dangerous. A forced recovery marks the lost nodes as *given up* in the table, and adds itself to the
+//! table's *history*. A real node that adopted such a table would find itself given up, and would exit.
+//!
+//! This file has three mechanisms:
+//!
+//! * Each data directory counts its *moves*, and states the count when it connects. After a move, the original
+//!   directory has a lower count, and is refused.
 //! * `node_locations` lists the addresses that the network layer *probes*: it connects only to find out which process
 //!   answers there.
 //! * `recovered_copy` and `is_suspect` recognise messages from a copy that was recovered by force.
-//!
-//! A forced recovery *gives up* the nodes that are lost, and starts a new *history* of group 0 (the metadata group). A
-//! node exits when it adopts a table in which it is given up.
 
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeTableCopy;
@@ -46,8 +48,8 @@ pub(crate) fn node_locations<S: Environment>(
         .given_up
         .iter()
         .filter(|_| context.facts.shard == ShardId::FIRST);
-    // Do not probe contested nodes before `Rules::TRUST`. An older binary would mistake the probe for a peer, and close
-    // its existing connection to this node.
+    // A node is contested if a process was recently refused under its name. Do not probe it before `Rules::TRUST`. An
+    // older binary would mistake the probe for a peer, and close its existing connection to this node.
     let contested = twins
         .contested(context)
         .into_iter()
@@ -83,8 +85,8 @@ fn probe_address(key: u16, row: &NodeRow) -> PeerAddress {
     }
 }
 
-/// Returns the rows of the gone nodes that could still form a quorum in a history from before a forced recovery. A row
-/// is left out if a current node has taken over its address.
+/// Returns the rows of the former nodes that may have missed a forced recovery, and so could still form a quorum among
+/// themselves. A row is left out if a current node has taken over its address.
 pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
     let was_recovered = !table.revision.history.recoveries().is_empty();
     let is_given_up = |row: &&NodeRow| match row.end {
@@ -165,12 +167,11 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// Checks whether `table`, which an unverified caller has sent, stems from a forced recovery of a copy of a node.
+/// Checks whether `table`, which an unverified process has sent, stems from a forced recovery of a copy of a node.
 /// Returns the node that was apparently copied. Adopting such a table would make the real nodes exit.
 ///
-/// The *keeper* of a recovery is the node whose log was kept, so it has the new history. If the real keeper had been
-/// recovered while it was in contact with this node, it would have sent the table itself. So if the keeper was heard
-/// recently, the recovery must have used a copy.
+/// A recovery continues from the log of one node, its *keeper*. A real keeper that is in contact with this node would
+/// have sent the new table itself. So if the keeper was heard recently, the recovery must have used a copy.
 pub(crate) fn recovered_copy<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,
@@ -202,8 +203,8 @@ pub(crate) fn recovered_copy<S: Environment>(
         .first()
         .and_then(|it| nodes.row_numbered(it.ballot.keeper()));
     let original = match keeper {
-        // This node is named as the keeper. It may be the real keeper, restarted from an older disk, but then it would
-        // hear none of the nodes that were given up.
+        // This node is named as the keeper, but does not know the recovery. It may be the real keeper, restarted from
+        // an older disk. That is ruled out if it still hears a node that the recovery gave up.
         Some(own) if own.node == context.node => nodes
             .rows
             .iter()
@@ -211,8 +212,8 @@ pub(crate) fn recovered_copy<S: Environment>(
             .any(|it| !is_kept(&it))
             .then_some(own),
         Some(keeper) => Some(keeper).filter(is_heard),
-        // The keeper is unknown, so it may be any node that the table keeps. If the table keeps this node too, little
-        // is lost by believing it.
+        // The keeper is unknown, so it may be any member in `table`. If this node is a member too, adopting the table
+        // does not make it exit, so accept the table.
         None if !is_given_up => None,
         None => nodes.rows.iter().filter(is_kept).find(is_heard),
     };

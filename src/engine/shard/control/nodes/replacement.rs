@@ -12,9 +12,11 @@
 //! Group 0 is the metadata group, and the manifest is the file with a node's identity.
 //!
 //! The replicas of the lost node are then replaced like any other lost replica: see `replica::members`. The replica of
-//! group 0 comes first, because the node learns everything else from it. If the new node restarts before it has that
-//! replica, the other nodes send it the node table when they connect to it: see `nodes`. Before rules (cluster version)
-//! 6 there is no node table, so in that case the operator must repeat the command.
+//! group 0 comes first, because the node learns everything else from it.
+//!
+//! If the new node restarts before it has that replica, it no longer knows its peers. They send it the node table (the
+//! list of the cluster's nodes) when they connect. Clusters older than cluster version 6 have no node table, so there
+//! the operator must repeat the command.
 
 use super::applied_table;
 use super::requests::{change_nodes, is_connected};
@@ -36,6 +38,7 @@ use margay_wire::refusal::Refusal;
 
 /// The result of a request that this node join a cluster.
 pub(crate) enum JoinOutcome {
+    /// The request is finished, with this answer.
     Answered(NodeReplaced),
     /// The write of the manifest has started. The node creates no replicas for the entries of group 0 up to this index.
     Begun(Index),
@@ -99,9 +102,9 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// Handles a request to the leader of group 0 that the data directory `new` take over the node number of `lost`.
-/// Proposes the change and fails with `NOT_READY`, so that the requester repeats the request until the change is
-/// applied.
+/// Handles a request to replace the data directory `lost` by that of `new`, under the same node number. Runs on the
+/// leader of group 0. If the change is valid but not applied yet, proposes it and fails with `NOT_READY`, so that the
+/// requester repeats the request.
 pub(crate) fn replace_directory<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,

@@ -23,8 +23,8 @@ use margay_wire::admin::{
 use margay_wire::genesis::check_address;
 use margay_wire::refusal::Refusal;
 
-/// The time of silence after which a node may be removed or replaced even though it is still connected. The connections
-/// of a node that hangs never close.
+/// How long a node must be silent before it may be removed or replaced although it is still connected. This is needed
+/// because a node that hangs does not close its connections.
 const DEAD_TICKS: u64 = 300;
 
 impl<D: Disk> NodeTableCopy<D> {
@@ -160,8 +160,8 @@ fn check_change<S: Environment>(
 ) -> Result<Result<(), NodeRefusal>, Refusal> {
     let own = context.facts.incarnation;
     if let NodeChange::Merge { rows, lost } = change {
-        // The operator has chosen to continue from this node's log. So ignore whatever the entries lost in the recovery
-        // said about this node.
+        // `Merge` adds the rows that other nodes know, after a forced recovery of group 0. The operator has chosen to
+        // continue from this node's log, so ignore any such row about this node.
         rows.retain(|row| row.incarnation != own);
         if lost.contains(&own) {
             return Ok(Err(NodeRefusal::Connected));

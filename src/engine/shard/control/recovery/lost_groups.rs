@@ -18,8 +18,8 @@ use margay_wire::admin::system::{BirthSettings, Creations};
 use margay_wire::admin::{GroupsCountOn, RecoveryAnswer, RecoveryRestart, ReplicaRecovered};
 use margay_wire::refusal::Refusal;
 
-/// Returns the description of the empty replica with which a lost group restarts on this node. The inner error is the
-/// answer to the operator if the group cannot restart. After a restart, the operator waits until the new replica leads.
+/// Plans the restart of a lost group on this node, and returns the description of its new, empty replica. If the group
+/// cannot restart, `Ok(Err(_))` has the answer for the operator.
 pub(crate) fn plan_restart<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     promise: &mut PromisedBallot,
@@ -50,8 +50,8 @@ pub(crate) fn plan_restart<S: Environment>(
     let keyspace = creation.keyspace;
     let settings = system.ask(&BirthSettings { keyspace })?;
     // The group's log indexes start over, but its serial numbers, such as fencing tokens, must keep growing. So raise
-    // their high part, the era. Skip two eras for each recovery, because a recovery may not have been reported to group
-    // 0.
+    // the era, which is the high part of those numbers. Add two for each known recovery, because the group may also
+    // have had a recovery that it never reported to group 0.
     let first = settings.as_deref().and_then(Settings::decode);
     let first = first.filter(|_| system.context.rules() >= Rules::READERS);
     let later =
@@ -70,8 +70,8 @@ fn reported_history<S: Environment>(
     Ok(placement.actual.revision.history)
 }
 
-/// Proposes that group 0, after its own forced recovery, skip the group ids that it may have assigned in the entries
-/// that it lost.
+/// Proposes that group 0 skip some group ids. Used after a forced recovery of group 0, because the entries that were
+/// lost may have assigned those ids.
 pub(crate) fn skip_group_numbers<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,

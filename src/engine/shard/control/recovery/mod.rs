@@ -9,8 +9,8 @@
 //!
 //! Invariants:
 //! * A shard obeys no run whose ballot is lower than the greatest ballot that the shard knows.
-//! * After a recovery of group 0, the node carries out none of its entries that create groups until the manifest has
-//!   been rolled back.
+//! * The manifest file records how far the node has followed the log of group 0 in creating replicas. After a recovery
+//!   of group 0, the node follows that log no further until this position has been rolled back.
 
 pub(crate) mod lost_groups;
 pub(crate) mod promised_ballot;

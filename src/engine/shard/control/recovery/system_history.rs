@@ -44,9 +44,9 @@ impl SystemHistory {
         if !group.belongs_to(&history) || is_creating || !manifest.can_write() {
             return Self::Waiting;
         }
-        // If the recorded history is an abandoned fork, it is unknown where the two histories diverged, so use only the
-        // last recovery. That may roll back too little, which is the safe side. A replica that is not created is
-        // reported and replaced, but a replica that is created twice could vote twice.
+        // The recorded history may not be an ancestor of the current one. It is then unknown where the two diverged, so
+        // use only the last recovery. That may roll back too little, which is safe: a replica that is not created is
+        // reported and replaced, whereas a replica that is created twice could vote twice.
         let last = history.recoveries().last().map(std::slice::from_ref);
         let since = history
             .recoveries_since(recorded)
@@ -57,8 +57,8 @@ impl SystemHistory {
             .map(|recovery| recovery.kept)
             .min()
             .unwrap_or_default();
-        // A node that has just joined does not know to which history the entry that admitted it belongs. All recoveries
-        // came before that entry, so the node must not roll back past it.
+        // A node that has just joined has recorded the index of the entry that admitted it, but no history yet. All
+        // recoveries came before that entry, so the node must not roll back past it.
         let own = system
             .context
             .nodes

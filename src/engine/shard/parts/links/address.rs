@@ -1,7 +1,4 @@
-//! Identifiers and addresses of the connections of a shard.
-//!
-//! A *peer* is a shard of another node. The *driver* is the code that runs a shard and owns its sockets. An
-//! *incarnation* identifies a node's data directory.
+//! Identifiers and addresses of the connections of a shard. A *peer* is a shard of another node.
 
 use margay_types::{Incarnation, NodeId, ShardId};
 use margay_wire::hello::Counts;
@@ -36,7 +33,7 @@ pub struct PeerAddress {
     pub address: String,
 }
 
-/// The information that a shard's network driver needs to detect two processes that claim to be the same node.
+/// The information that a shard's network layer needs to detect two processes that claim to be the same node.
 ///
 /// That happens when a data directory is copied, or moved to another host. The cluster's table of nodes decides: the
 /// process that answers at the address in the table is the real node.
@@ -50,8 +47,8 @@ pub struct NodeLocations {
     pub counts: Counts,
     /// Whether this node was ever moved to another address.
     pub is_moved: bool,
-    /// Whether any node was ever moved. If so, a node in `given_up` is sent the table of nodes only if its binary can
-    /// recognise a table that comes from a recovered copy of a node.
+    /// Whether any node was ever moved. If so, the table of nodes is not sent to nodes in `given_up` that run an old
+    /// binary. Such a binary cannot tell whether the table comes from a copy of a node.
     pub has_moves: bool,
     /// The addresses of the nodes that a forced recovery excluded from the cluster. If such a node runs again, it ends
     /// when it receives the table of nodes.
@@ -59,7 +56,7 @@ pub struct NodeLocations {
     /// The addresses of the nodes for which two processes appear to be connecting. The process that answers at the
     /// address is the real node.
     pub contested: Vec<PeerAddress>,
-    /// The peers whose connections must be closed. Either the peer's data directory lacks a move that its node has
-    /// confirmed, or another process answers at the node's address.
+    /// The peers whose connections must be closed. Either the peer stated fewer moves than its node now has, or another
+    /// process answers at the node's address.
     pub moved_away: Vec<PeerId>,
 }

@@ -7,13 +7,13 @@ pub trait Clock {
     fn now_ns(&self) -> u64;
 
     /// Returns the total time in nanoseconds that this thread has waited for a processor which other threads were
-    /// using. A test clock always returns 0.
+    /// using. The default implementation returns 0.
     fn waited_ns(&self) -> u64 {
         0
     }
 
     /// Returns how this thread has spent its time so far. The call is cheap enough for every iteration of the event
-    /// loop. A test clock returns `None`.
+    /// loop. The default implementation returns `None`.
     fn thread_time(&self) -> Option<ThreadTime> {
         None
     }
@@ -61,9 +61,9 @@ impl ThreadTime {
         }
     }
 
-    /// Returns for how long other threads or a hypervisor kept this thread from running, out of the `passed_ns` since
-    /// the sample `before`. Returns `None` if the thread has slept meanwhile, because the length of a sleep is not
-    /// known.
+    /// Returns how long other threads or a hypervisor have kept this thread from running since the sample `before`,
+    /// which was taken `passed_ns` ago. Returns `None` if the thread has slept meanwhile, because the length of a sleep
+    /// is not known.
     pub fn lost_ns(self, before: Self, passed_ns: u64) -> Option<u64> {
         let ran_ns = self.ran_ns.saturating_sub(before.ran_ns);
         (self.sleep_count == before.sleep_count).then(|| passed_ns.saturating_sub(ran_ns))

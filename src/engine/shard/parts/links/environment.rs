@@ -7,8 +7,8 @@ use crate::storage::Disk;
 use margay_types::ClusterId;
 use margay_wire::admin::ServiceState;
 
-/// Bundles a shard's disk, network output and clock into one type parameter. The server has one implementation, and the
-/// simulator another.
+/// Bundles a shard's disk, network output and clock into one type parameter. The server and the simulator each
+/// implement it.
 pub trait Environment: 'static {
     /// The disk that stores the shard's log.
     type Disk: Disk;
@@ -33,8 +33,8 @@ pub trait Environment: 'static {
     /// Records that a member of `cluster` has contacted this node, which belongs to no cluster yet.
     fn note_member_contact(_cluster: ClusterId) {}
 
-    /// Returns the problems of the node's child processes, as reasons for `margay health`. The child processes are the
-    /// door (the etcd proxy) and the gateway (the JSON proxy).
+    /// Returns the problems of the node's child processes (the etcd proxy and the JSON proxy), as reasons for
+    /// `margay health`.
     #[must_use]
     fn child_problems() -> Vec<(Code, String)> {
         Vec::new()

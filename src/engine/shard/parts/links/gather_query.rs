@@ -22,8 +22,8 @@ pub(crate) enum GatherQuery {
     Logs,
     /// Asks for the state of the connections to other nodes, and for the groups that are in joint consensus.
     Quorums,
-    /// Asks for the shard's resource usage. Carries the free bytes of the disk, if known, which shard 0 adds to the
-    /// merged response.
+    /// Asks for the shard's resource usage. The value is the disk's free space in bytes, if known. Shard 0 puts it into
+    /// the merged response.
     Usage(Option<u64>),
     /// Asks for the time that commands spend in each stage.
     Times,
@@ -60,11 +60,14 @@ pub(crate) struct StatusPart {
     pub(crate) more_from: Option<GroupId>,
     /// The problems of the shard.
     pub(crate) health: Vec<HealthReason>,
-    /// Every group that has a replica on this shard, whether intact or damaged, with `None`. A group that has a
-    /// tombstone here (the record of a removed replica) is listed with the removed replica's number.
+    /// The groups that the shard knows:
+    ///
+    /// * with `None`, if the group has a replica here, whether intact or damaged;
+    /// * with a replica number, if the shard has a record that this replica was removed.
     pub(crate) known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }
 
+/// Defines an accessor for each variant of `GatherPart`.
 macro_rules! parts {
     ($($name:ident: $variant:ident -> $part:ty;)*) => {
         impl GatherPart {

@@ -27,7 +27,7 @@ use std::sync::Arc;
 pub struct SiblingMessage(pub(crate) SiblingPayload);
 
 impl SiblingMessage {
-    /// The shortest message, for the tests of drivers.
+    /// The shortest message, for tests of the code that transports messages.
     #[doc(hidden)]
     pub const READY: Self = Self(SiblingPayload::Ready);
 }
@@ -73,13 +73,13 @@ pub(crate) enum SiblingPayload {
         /// The number of replicas that the sender still has, not counting group 0.
         count: u32,
     },
-    /// The sizes of the sender's largest states. While memory is exhausted, the shards use them to choose a state to
-    /// drop.
+    /// The sizes of the largest state machines on the sender. When memory is exhausted, the shards use them to choose a
+    /// replica that must drop its state from memory.
     LargestStates(LargestStates),
     /// A replica of the sender has lost votes or entries that it had acknowledged, so the node's disk was rolled back.
     DiskRollback,
-    /// From shard 0: the node may already have created the replicas that group 0 ordered up to this index, and lost
-    /// them in a disk rollback.
+    /// From shard 0: a disk rollback may have erased replicas that the node had created. This concerns the creations in
+    /// the log of group 0 up to this index.
     CreationsDoubted(Index),
     /// From shard 0: the versions that groups should have.
     Versions(Versions),
@@ -97,8 +97,8 @@ pub(crate) enum SiblingPayload {
     RaiseFormat(u16),
     /// From shard 0: the manifest now has this format version.
     FormatRaised(u16),
-    /// From shard 0: the groups that exist and the groups that were deleted. After a forced recovery of group 0, the
-    /// list counts as complete up to the given group id.
+    /// From shard 0: the groups that exist and the groups that were deleted. The list covers all group ids up to the
+    /// given one, even those that a forced recovery of group 0 has lost.
     Census(Arc<Census>, GroupId),
     /// From shard 0: replicas that the receiver must create.
     Create(Vec<NewReplica>),
@@ -108,8 +108,10 @@ pub(crate) enum SiblingPayload {
     CreationsLogged(Vec<GroupId>),
     /// From shard 0: the manifest records that the replicas of these groups were created, so they may start.
     CreationsRecorded(Vec<GroupId>),
-    /// A message about a membership change. To shard 0: send it to the given node, or to the leader of group 0 if the
-    /// node is `None`. From shard 0: it arrived from the given node.
+    /// A message about a membership change, which shard 0 relays between other shards and other nodes.
+    ///
+    /// * To shard 0: the node is the destination, and `None` stands for the leader of group 0.
+    /// * From shard 0: the node is the source.
     Step(Option<NodeId>, Box<StepWord>),
     /// From shard 0: a copy of the cluster map, which the receiver gives to clients while shard 0 does not respond.
     MapCopy(Arc<ClusterMap>),
@@ -145,8 +147,8 @@ pub(crate) struct ConsumedBytes {
 
 impl ConsumedBytes {
     /// Returns whether to acknowledge the bytes now. Requests are acknowledged without delay, because the forwarding
-    /// shard refuses further requests while its window is full. Answers are numerous, and are acknowledged in larger
-    /// amounts.
+    /// shard refuses new requests while too many bytes are unacknowledged. Answers are numerous, and are acknowledged
+    /// in larger amounts.
     pub(crate) const fn is_report_due(&self) -> bool {
         self.requests > 0 || self.answers >= FORWARDED_ANSWER_ACK_BYTES
     }

@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 /// An open connection to a peer.
 #[derive(Debug)]
 struct Link {
+    /// The encoded Raft messages that wait for the end of the turn.
     gathered: Vec<u8>,
     messages: MessagesWriter,
     /// Whether the peer has the disk space and memory to accept commands, according to its last report. `None` before
@@ -53,7 +54,7 @@ pub(crate) struct Peers {
     addresses: Vec<PeerAddress>,
     /// The number of shards of each node. There are few nodes, so a linear search is enough.
     shards: Vec<(NodeId, u16)>,
-    /// The newest rules (cluster version) that each node supports, as it last reported.
+    /// The newest cluster version (`Rules`) that each node supports, as it last reported.
     offers: Vec<(NodeId, Rules)>,
     /// The open connections, sorted by peer.
     links: Vec<(PeerId, Link)>,
@@ -67,8 +68,8 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Sets the other nodes of the cluster. This shard has the number `own`, of `own_count` shards on its node. It
-    /// keeps connections only to those shards that can have groups in common with it.
+    /// Sets the other nodes of the cluster. `own` is the number of this shard, and `own_count` the number of shards on
+    /// this node. Connections are kept only to shards that can have groups in common with this one.
     pub(crate) fn set_nodes(
         &mut self,
         nodes: &[MapNode],
@@ -117,7 +118,7 @@ impl Peers {
     pub(crate) fn offer_of(&self, node: NodeId) -> Option<Rules> {
         let is_up = self.links.iter().any(|(peer, _)| peer.node == node);
         let found = self.offers.iter().find(|(known, _)| *known == node);
-        // A node that has reported no version runs the same binary as this node.
+        // A node that has reported no version is assumed to support the same versions as this binary.
         is_up.then(|| found.map_or(Rules::NEWEST, |(_, newest)| *newest))
     }
 
@@ -263,8 +264,7 @@ impl Peers {
     }
 
     /// Called when `group` is about to become quiescent. Returns whether each of `nodes` has sent a shard heartbeat at
-    /// or after `tick`. Only in that case are their connections marked as relied on, so that `take_silent` watches
-    /// them.
+    /// or after `tick`. If so, also marks their connections as relied on, so that `take_silent` watches them.
     pub(crate) fn rely_on(&mut self, nodes: &[NodeId], group: GroupId, tick: u64) -> bool {
         let is_heard = |node: &NodeId| {
             let heartbeat = self.last_shard_heartbeat(*node, group);
@@ -507,8 +507,8 @@ impl Peers {
     }
 }
 
-/// Returns the shards of another node, which has `count` shards, that can have a group in common with shard `own` of
-/// this node's `own_count` shards.
+/// Returns the shards of another node that can have a group in common with this node's shard `own`. The other node has
+/// `count` shards, and this node has `own_count`.
 ///
 /// On each node, a group belongs to the shard whose number is the group's id modulo the number of shards. So two shards
 /// can have a group in common if their numbers are equal modulo the greatest common divisor of the two counts.

@@ -8,13 +8,12 @@
 //!           └─ it is large, and does not fit ────────> NotReady: the client retries a little later
 //! ```
 //!
-//! So the queued bytes stay bounded, and a client that keeps reading still gets all its answers, because every client
-//! retries after `NotReady`. Retrying is safe: a query changes nothing, and the output of a command stays in its
-//! session until the client has received it.
+//! So the queued bytes stay bounded, and a client that keeps reading and retrying still gets its answers. Retrying is
+//! safe: a query changes nothing, and a client's session caches the output of a command for retries.
 //!
-//! An answer for a client that is connected to another shard of the node is sent through that shard, which may hang.
-//! Answers are queued for it up to a limit. At the limit, the client's connection is closed, because even a refusal no
-//! longer fits, and it must not be dropped silently.
+//! An answer for a client that is connected to another shard of the node is sent through that shard, which may hang. So
+//! only a limited number of bytes may be queued for it. If even a refusal exceeds that limit, the client's connection
+//! is closed, so that no answer is dropped silently.
 
 use crate::limits::{
     ANSWER_AT_ONCE_BYTES_MAX, FORWARDED_ANSWER_BYTES_MAX, FORWARDED_ANSWER_BYTES_RESERVED,
@@ -39,6 +38,7 @@ pub(crate) struct ShardOutbox<O> {
     own: ShardId,
     /// The bytes of answers that were forwarded to each other shard, and that it has not acknowledged yet.
     answers: SiblingWindow,
+    /// Copies the responses to operators' commands, so that their outcome can be logged.
     pub(crate) taps: ResponseTaps,
 }
 

@@ -1,8 +1,8 @@
 //! Flow control for the messages between the shards of a node.
 //!
 //! A shard that hangs, or is still recovering its log, does not empty its mailbox, so messages for it would pile up
-//! without bound. The sender therefore counts the following kinds of messages, which clients and operators cause, until
-//! the receiver acknowledges them.
+//! without bound. The sender therefore limits how much may be unacknowledged, for the messages that clients and
+//! operators cause:
 //!
 //! | messages | limit | at the limit |
 //! | --- | --- | --- |
@@ -10,9 +10,8 @@
 //! | forwarded answers | `FORWARDED_ANSWER_BYTES_MAX` | large ones must be retried; then connections close |
 //! | queries to all shards | `SCATTER_GATHERS_MAX` | the shard is not asked, and is reported as silent |
 //!
-//! Messages about membership changes count as forwarded requests, and are dropped at the limit. The other messages
-//! between shards are not counted, because there are few: for example, one for each creation of a replica, and one when
-//! a connection closes.
+//! Messages about membership changes count as forwarded requests, and are dropped at the limit. Rare messages, such as
+//! the order to create a replica, are not counted.
 
 use margay_types::ShardId;
 use std::collections::BTreeMap;

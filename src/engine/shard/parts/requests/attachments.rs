@@ -1,7 +1,7 @@
 //! Tracks which client sessions are attached to which connections.
 //!
-//! A session outlives its connections. An *attachment* binds it to one connection, so that the session is checked only
-//! once, when it is attached. Later frames carry only the number of the attachment, which is valid on that connection.
+//! A session outlives its connections. An *attachment* binds it to one connection, so that later frames need to carry
+//! only the number of the attachment, which is valid on that connection.
 //!
 //! When a connection closes, its attachments end, but the sessions stay open. When a session ends, it is removed from
 //! all connections that it is attached to, even if its client has moved to another connection. Otherwise a connection
@@ -109,7 +109,7 @@ impl Attachments {
         Ok(number)
     }
 
-    /// Detaches a session that stays open from one connection.
+    /// Detaches a session from one connection. The session stays open.
     pub(crate) fn detach(&mut self, connection: ConnectionId, attachment: &Attachment) {
         let key = (attachment.group, attachment.session, connection);
         if let Some(number) = self.numbers.remove(&key)

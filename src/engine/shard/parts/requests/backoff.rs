@@ -14,9 +14,11 @@ use crate::limits::{
 /// cannot have retried earlier.
 #[derive(Debug)]
 pub(crate) struct RetryBackoff {
+    /// The start of the period in which `accepted` and `refused` were counted.
     since_ns: u64,
     accepted: u64,
     refused: u64,
+    /// The current retry delay.
     pause_ms: u32,
 }
 

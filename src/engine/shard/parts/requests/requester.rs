@@ -5,7 +5,7 @@ use crate::shard::parts::links::address::ConnectionId;
 use margay_wire::admin::MapFields;
 use margay_wire::refusal::Refusal;
 
-/// The kind of a request, as far as it determines the form of the answer.
+/// The kind of a request, which determines the form of the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A command, a query, or a request of an operator.
@@ -20,8 +20,8 @@ pub(crate) enum Purpose {
     Map(MapFields, Freshness),
 }
 
-/// Whether a quorum of group 0 (the cluster's metadata group) has confirmed that the local replica was up to date when
-/// the cluster map was requested.
+/// Whether the cluster map is known to be up to date. It is if a quorum of group 0 (the cluster's metadata group) has
+/// confirmed the state of the local replica for this request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Freshness {
     Unconfirmed,

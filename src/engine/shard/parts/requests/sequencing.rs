@@ -2,9 +2,9 @@
 //!
 //! Clients number the commands of a session, so that each command is applied once and in order. The state machine
 //! stores the last applied number of each session, but that is not enough for a new leader. The old leader may have
-//! appended commands that are not applied here yet. If the new leader ignored them, a new command could get the same
-//! number as one of them, and a retry could be executed a second time. So the next number is one more than the greatest
-//! number in the applied state *and* in the unapplied tail of the log:
+//! appended commands that are not applied here yet. If the new leader ignored them, it would append a second command
+//! with the same number. So the next number is one more than the greatest number in the applied state *and* in the
+//! unapplied tail of the log:
 //!
 //! ```text
 //!   applied entries     | unapplied tail when this replica became leader | entries of this leader
@@ -127,10 +127,12 @@ impl Sequencing {
 
     /// Compares the number of a command with the next number of its session.
     ///
-    /// `applied_last` returns the session's last applied number, or `None` if the session does not exist, in which case
-    /// this function returns `None` too. It is called only if the session is not tracked yet, or if `sequence` is
-    /// higher than expected. In the second case the counter may be too low: after `forget`, commands may have been in
-    /// flight that were not counted, and that have been applied since.
+    /// `applied_last` returns the session's last applied number. If it returns `None`, the session does not exist, and
+    /// this function returns `None` too. It is called in two cases:
+    ///
+    /// * The session is not tracked yet.
+    /// * `sequence` is higher than expected. The counter may then be too low, because `forget` also forgets commands
+    ///   that are still in flight.
     pub(crate) fn position(
         &mut self,
         session: SessionId,
@@ -161,8 +163,8 @@ impl Sequencing {
     /// Counts a command that was just appended, or is in the unapplied tail.
     ///
     /// `output_bytes_max` is the most space that the command's output can take in the session's cache. For commands of
-    /// earlier leaders this size is unknown, and 0 is passed. The table of sessions then enforces its limits when it
-    /// applies them.
+    /// earlier leaders this size is unknown, and 0 is passed. The limits of the cache are then enforced when those
+    /// commands are applied.
     pub(crate) fn count(
         &mut self,
         session: SessionId,

@@ -26,6 +26,7 @@ struct AppendedRequest {
     index: Index,
     requester: Requester,
     payload_bytes: usize,
+    /// The time at which the entry was appended.
     at_ns: u64,
 }
 
@@ -34,6 +35,7 @@ struct AppendedRequest {
 pub(crate) struct Waiters {
     appended: VecDeque<AppendedRequest>,
     appended_bytes: usize,
+    /// The attached retries of each command, each with the digest of the command that the retry carried.
     retries: BTreeMap<CommandId, Vec<(Requester, CommandDigest)>>,
     attached_count: usize,
 }
@@ -100,8 +102,8 @@ impl Waiters {
         self.attached_count += 1;
     }
 
-    /// Removes and returns the request that waits for the entry at `index`. Requests for earlier entries, which
-    /// produced no output for them, are removed too, and are given to `passed`.
+    /// Removes and returns the request that waits for the entry at `index`. Any requests for earlier entries got no
+    /// output. They are removed too, and the callback `passed` is called with each.
     pub(crate) fn take_appended(
         &mut self,
         index: Index,

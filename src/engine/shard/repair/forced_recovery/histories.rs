@@ -13,12 +13,14 @@
 //!   a fork                  no messages; `margay health` names both histories
 //! ```
 //!
-//! Each history has a number. A replica knows that number from its creation, or from the recovery in which it took over
-//! the group. The list of recoveries is part of the Raft configuration, so it arrives only with the log. The number
-//! identifies the history of a new replica until then.
+//! The list of recoveries is part of the Raft configuration, so a new replica gets it only with the log. Therefore each
+//! history also has a number, which a replica knows from the start.
 //!
-//! Clusters with older rules (cluster versions) record only how many recoveries a group has had. A node that was
-//! recovered independently of the local replica is then called a *rival*.
+//! A leader adds a replica by sending an *invitation* to a node. This file also decides whether the invited replica may
+//! replace the one that the node has.
+//!
+//! Older cluster versions record only how many recoveries a group has had. There, a node that was recovered
+//! independently of the local replica is called a *rival*.
 
 use super::survivors::survivor_of_damaged;
 use super::take_over::stand_aside;
@@ -44,8 +46,7 @@ pub(crate) struct OtherHistories {
     removed: BTreeSet<GroupId>,
 }
 
-/// How long a rival is remembered after its last invitation (a request to create a replica here). A rival repeats its
-/// invitations several times a second.
+/// How long a rival is remembered after its last invitation. A rival repeats its invitations several times a second.
 const RIVAL_NS: u64 = 5_000_000_000;
 
 /// A history of another replica that is not a prefix of the local history.
@@ -67,6 +68,7 @@ enum ConflictOutcome {
     /// The other history is a descendant that lacks entries of the local replica. It kept the log up to this index, and
     /// either the local log goes further, or the logs differ before that index.
     SetAside(Index),
+    /// Neither history is a prefix of the other.
     Fork,
 }
 
@@ -110,8 +112,8 @@ impl OtherHistories {
         if outcome != ConflictOutcome::Fork {
             stand_aside(replicas, id, ReplicaNumber::default());
         } else if let Some(group) = replicas.groups.get_mut(&id) {
-            // Make the leader report its members to group 0 from here on, in case an operator keeps this side of the
-            // fork.
+            // Make the leader report its members to the cluster's metadata group from here on, in case an operator
+            // keeps this side of the fork.
             group.on_members_changed(replicas.context);
         }
         let known = self.conflict_of(replicas.groups, id);
@@ -167,9 +169,9 @@ impl OtherHistories {
             .is_some_and(|it| it.outcome == ConflictOutcome::Replaceable && it.history == *history)
     }
 
-    /// Returns whether the replica `invited`, which the leader on `inviter` asks this node to create, may replace the
-    /// local replica, as far as their histories decide it. Also records a rival, or the removal of a diverged replica,
-    /// if the invitation reveals one.
+    /// Decides from the histories whether the replica `invited` may replace the local replica. `inviter` is the node
+    /// whose leader has sent the invitation. The invitation may also reveal a rival, or that the group has removed the
+    /// local replica. Either is recorded.
     pub(crate) fn succession_of<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -205,8 +207,8 @@ impl OtherHistories {
         }
     }
 
-    /// Checks an invitation under older rules, where only the number of recoveries is known. `count` is that number on
-    /// the inviting `node`.
+    /// Checks an invitation under an older cluster version, and records `node` if it is a rival. `count` is the number
+    /// of recoveries that the group has had on that node.
     ///
     /// Returns whether the invitation must be refused. That is the case if the node is a rival, because neither side
     /// may then delete the other's replica. It is also the case if the node has had fewer recoveries than the local
@@ -286,11 +288,11 @@ impl OtherHistories {
     }
 }
 
-/// The facts about the local replica, intact or damaged, that are compared with another history. `lineage` has the
-/// terms of its log.
+/// The facts about the local replica, intact or damaged, that are compared with another history.
 struct LocalHistory {
     number: u32,
     history: History,
+    /// The terms of the entries in the replica's log.
     lineage: Lineage,
     last: LogEnd,
 }
@@ -368,8 +370,7 @@ fn is_split_and_abandoned<S: Environment>(
     is_abandoned && context.format.knows(Rules::MEMBERS)
 }
 
-/// Whether a new replica that a leader asks for may replace the node's existing replica, as far as their histories
-/// decide it.
+/// Says whether the histories allow an invited replica to replace the node's existing replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Succession {
     /// Both replicas belong to the same history, so their replica numbers decide.

@@ -1,16 +1,16 @@
 //! Carries out the steps of a forced recovery, in which an operator lets a group continue without its quorum.
 //!
-//! The operator's command chooses one replica to keep. It first tells the other replicas to *stand aside*, which means
-//! that they never vote again. It then tells the kept replica to *take over*: that replica becomes the only voter, and
+//! The operator's command chooses one replica. It first tells the other replicas to *stand aside*, which means that
+//! they never vote again. It then tells the chosen replica to *take over*: that replica becomes the only voter, and
 //! adds new replicas on the other nodes. The command repeats each request as long as the answer is `NotReady`. A
-//! damaged replica can be kept too, and its log then ends before the first gap.
+//! damaged replica can be chosen too, and its log then ends before the first gap.
 //!
 //! Each run of the command has a unique number, its *ballot*, which is added to the group's *history* (the list of its
-//! recoveries). An older command line sends no ballot, so the replica draws a random one. Two such runs at the same
-//! time therefore fork the history, and neither side of the fork is erased.
+//! recoveries). Older versions of the command send no ballot, so the replica draws a random one. If two such runs
+//! overlap, the group can end up with two histories, and neither is erased.
 //!
-//! A recovery can also give up *kept entries* that no member has any more. Those are log entries that the state machine
-//! keeps as part of its state.
+//! A state machine can keep log entries as part of its state. If all members have lost such a *kept entry*, a recovery
+//! lets the group continue without it.
 
 use super::survivors::survivor_of;
 use crate::limits::NOT_READY_RETRY_MS;
@@ -57,7 +57,7 @@ pub(crate) enum StepOutcome {
 /// An operator's request that a group continue with the replica of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TakeOver {
-    /// The ballot of the run, or `None` if the request comes from an older command line.
+    /// The ballot of the run, or `None` if the request comes from an older version of the command.
     ballot: Option<Ballot>,
     /// The last entry of the replica, as it was reported to the operator.
     last: LogEnd,
@@ -96,8 +96,10 @@ impl TakeOvers {
     }
 
     /// Handles one step of a recovery that has a ballot: describes the replica, makes it stand aside or take over, or
-    /// has it dropped. `greater` is a greater ballot that this node has promised to another run, if there is one. The
-    /// replica then neither stands aside nor takes over.
+    /// has it dropped.
+    ///
+    /// `greater` is set if this node has promised to obey another run, which has that greater ballot. The replica then
+    /// neither stands aside nor takes over.
     ///
     /// # Errors
     /// Returns `NotReady` if the step has not finished, for example because the replica is being read or its change is
@@ -144,7 +146,7 @@ impl TakeOvers {
         Ok(Answer(answer))
     }
 
-    /// Handles one step of a recovery from an older command line, which sends no ballot.
+    /// Handles one step of a recovery from an older version of the command, which sends no ballot.
     ///
     /// # Errors
     /// Returns `NotReady` in the same cases as [`Self::on_step`], and `NotFormed` if the node belongs to no cluster.
@@ -277,8 +279,8 @@ impl TakeOvers {
         Ok(RecoveryAnswer::Step(answer))
     }
 
-    /// Makes the replica stand aside, and answers `DONE` only once that is durable. The kept replica takes over after
-    /// this answer, so a crash must not give this replica its vote back.
+    /// Makes the replica stand aside, and answers `DONE` only once that is durable. The chosen replica, `kept`, takes
+    /// over after this answer, so a crash must not give this replica its vote back.
     fn stand_aside_durably<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
@@ -395,8 +397,8 @@ impl TakeOvers {
     }
 }
 
-/// Returns whether a leader that the operator believes lost could still hold a read lease that relies on the local
-/// replica.
+/// Returns whether the old leader could still hold a read lease that relies on the local replica. The operator believes
+/// that leader lost, but it may still be running.
 fn may_back_lease<S: Environment>(groups: &Groups, context: &ShardContext<S>, id: GroupId) -> bool {
     match groups.get(&id).filter(|group| !group.is_set_aside()) {
         // The replica may not have counted the latest ticks yet. That only lengthens the wait.

@@ -17,18 +17,19 @@ pub(super) struct CatchUp {
     pub(super) to: ReplicaNumber,
     /// The entries that are still to be sent: those after `remaining.previous`, up to `remaining.last`.
     pub(super) remaining: AppendEntries,
-    /// The index after which the newest request of the Raft core begins.
+    /// The index of the entry that precedes the newest request of the Raft core.
     requested: Index,
-    /// The last entry that the Raft core counts as in flight, which it does for requested entries whose sizes it knows.
-    /// The core requests no more until all of these entries are acknowledged.
+    /// The last entry that the Raft core counts as in flight. It counts the entries of a request only if it knows their
+    /// sizes, and then requests no more until they are acknowledged.
     in_flight_last: Index,
-    /// The index of the last entry of each piece that was sent beyond `requested` and `in_flight_last`. The length
-    /// limits how far the catch-up can run ahead of the Raft core.
+    /// The pieces that were sent ahead of the Raft core, beyond both `requested` and `in_flight_last`. Holds the index
+    /// of the last entry of each. Their number is limited by `CATCH_UP_PIECES_MAX`.
     sent_ahead: VecDeque<Index>,
-    /// Whether the catch-up waits for a disk read to complete, for a free read slot, or for the pacer.
+    /// Whether the catch-up is waiting for a disk read, for its turn to read, or for the rate limiter (`pacer`).
     pub(super) is_waiting: bool,
     /// The permission to send the next piece, if the catch-up has obtained it.
     pub(super) permit: Option<SendPermit>,
+    /// How the leader's log has grown during this catch-up.
     pub(super) growth: LogGrowth,
 }
 

@@ -210,7 +210,7 @@ impl Leader<'_> {
         let (last, commit_index) = (self.replica.last_index(), self.replica.commit_index());
         let catch_up = self.catch_up_of(to)?;
         let reason = catch_up.growth.update(last, commit_index, now_ns);
-        // The next piece consists of uncommitted entries, and the group may need this follower to commit them.
+        // If the next piece consists of uncommitted entries, the group may need this follower to commit them.
         let is_newer = catch_up.remaining.previous.index >= commit_index;
         if is_newer {
             Some(SendPermit::Unpaced)
@@ -306,9 +306,10 @@ impl Leader<'_> {
         }
     }
 
-    /// Called when a piece has been read from disk. Sends the piece if two conditions hold: this replica still leads in
-    /// the same term, which guarantees that its log still has these entries, and the catch-up has not started over
-    /// during the read.
+    /// Called when a piece has been read from disk. Sends the piece if both of these hold:
+    ///
+    /// * This replica still leads in the same term, so its log still has these entries.
+    /// * The catch-up has not started over during the read.
     pub(crate) fn on_piece_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -46,13 +46,13 @@ pub(super) enum SendPermit {
 pub(super) struct LogGrowth {
     /// The last index of the log at the previous `update`.
     last: Index,
-    /// The number of entries that may be sent without a time slot. A piece is allowed unless this is negative. It
-    /// starts at -1, and becomes negative again when a piece has more entries than were left.
+    /// The number of entries that may be sent without a time slot. A whole piece may be sent if this is at least 0, so
+    /// it can become negative. It starts at -1, so that the log must grow first.
     spare_entries: i64,
     /// The commit index at the previous `update`.
     commit_index: Index,
-    /// The time of the last `update` at which commits were not stalled: the commit index had changed, or the previous
-    /// `update` had seen no uncommitted entries.
+    /// The time of the last `update` at which commits were not stalled. They are stalled if uncommitted entries exist,
+    /// and the commit index has not changed since the previous `update`.
     stalled_since_ns: u64,
 }
 
@@ -102,9 +102,9 @@ impl LogGrowth {
 #[derive(Debug, Default)]
 pub(crate) struct CatchUpPacer {
     rate: CatchUpRate,
-    /// The newest durable batch of the shard's log that the pacer has seen. `written_ns` is when the pacer first saw
-    /// it.
+    /// The newest durable batch of the shard's log that the pacer has seen.
     written: Sequence,
+    /// The time at which the pacer first saw `written`.
     written_ns: u64,
     /// The time from which the next piece may be sent.
     due_ns: u64,
@@ -165,8 +165,8 @@ impl CatchUpPacer {
         self.due_ns = due_ns.saturating_sub(self.rate.cost_ns(CATCH_UP_PIECE_BYTES));
     }
 
-    /// Postpones the next piece if the slot of the previous piece begins only after `wait_ns`, because other pieces on
-    /// this node were booked first.
+    /// Called when the previous piece was booked in the node's shared schedule. If other pieces were ahead of it, its
+    /// slot begins only after `wait_ns`, and the next piece is postponed accordingly.
     fn on_booked(&mut self, bytes: usize, wait_ns: u64, now_ns: u64) {
         if wait_ns > 0 {
             let end_ns = now_ns + wait_ns + self.rate.cost_ns(bytes);
@@ -181,6 +181,8 @@ impl CatchUpPacer {
         self.timer_to_set(now_ns)
     }
 
+    /// Returns the duration of the timer that the caller must set, and marks the timer as set. Returns `None` if no
+    /// catch-up waits, or a timer is set already.
     pub(crate) fn timer_to_set(&mut self, now_ns: u64) -> Option<Duration> {
         let is_begun = !self.is_timer_set && !self.waiting.is_empty();
         self.is_timer_set |= is_begun;
@@ -202,9 +204,9 @@ impl<S: Environment> ShardContext<S> {
         self.pacer.on_booked(bytes, wait_ns, self.now_ns);
     }
 
-    /// Books the pause that follows `bytes` of background I/O in the node's shared schedule. The pause is `usual_ns`
-    /// long, unless limits are configured for the disk, which then determine its length. Returns the time until the
-    /// pause ends.
+    /// Books the pause that follows `bytes` of background I/O in the node's shared schedule, and returns the time until
+    /// that pause ends. The length of the pause is derived from the disk's configured limits, or is `usual_ns` if there
+    /// are none.
     pub(crate) fn book_pause_ns(&self, io_kind: BackgroundIo, bytes: usize, usual_ns: u64) -> u64 {
         let timer_to_set = self
             .log
@@ -215,7 +217,7 @@ impl<S: Environment> ShardContext<S> {
         pause_ns + self.book_ns(io_kind, pause_ns)
     }
 
-    /// Calls [`Disk::book`] with nanoseconds. Returns the time until the booked pause begins.
+    /// Books a pause of `pause_ns` in the node's shared schedule. Returns the time until the pause begins.
     fn book_ns(&self, io_kind: BackgroundIo, pause_ns: u64) -> u64 {
         let wait = self
             .log

@@ -93,8 +93,8 @@ impl CatchUpRate {
             self.baseline_ns = Some((3 * baseline_ns + mean_ns) / 4);
             return;
         }
-        // The slowest commands are allowed to take 50 % longer. They are affected more than the mean is, so the mean
-        // may only grow by a third.
+        // The goal is that the slowest commands take at most 50 % longer. Catch-ups affect them more than the mean, so
+        // the mean may grow only by a third.
         let are_writes_slowed = mean_ns > baseline_ns + baseline_ns / 3;
         let wanted = match are_writes_slowed {
             true => self.bytes_per_second / 4 * 3,

@@ -10,8 +10,8 @@
 //!                                                                        └─> cannot restore: machine stops
 //! ```
 //!
-//! Only the machine is deferred. The replica contacts the other members immediately, because they may prove that this
-//! node's disk was rolled back. That proof must arrive in time to stop the replicas of the small groups from voting.
+//! Only the machine is deferred: the replica contacts the other members immediately. They may know that this node's
+//! disk was rolled back to an older state. The node must learn that early, to stop its other replicas from voting.
 
 use crate::limits::STREAM_REPEAT_NS;
 use crate::shard::parts::{Environment, Notice};
@@ -26,8 +26,10 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct MachineBuilds {
     /// The waiting replicas, ordered by the size of their state. If memory is short, this order prevents a large state
-    /// from displacing many smaller ones. The value is the time of the replica's next report to its leader.
+    /// from displacing many smaller ones. The value is the time at which the replica next tells its leader that it is
+    /// being built.
     waiting: BTreeMap<(u64, GroupId), u64>,
+    /// Whether a checkpoint is being read and decoded.
     is_reading: bool,
     /// The replicas that were recovered from disk, and may still be starting (see `Group::is_starting`).
     starting: Vec<GroupId>,
@@ -114,8 +116,11 @@ fn is_starting(groups: &Groups, id: GroupId) -> bool {
 }
 
 impl Group {
-    /// Returns whether the machine is still preparing to serve: it is being built from its checkpoint, is getting back
-    /// the log entries that it keeps as part of its state, or is replaying the log.
+    /// Returns whether the machine is still preparing to serve, in one of these ways:
+    ///
+    /// * It is being built from its checkpoint.
+    /// * It is reloading old log entries that are part of its state.
+    /// * It is replaying the log.
     pub(crate) fn is_starting(&self) -> bool {
         !self.machine.has_stopped()
             && !self.is_set_aside()

@@ -35,7 +35,8 @@ pub(crate) struct DecodedState {
 }
 
 impl DecodedState {
-    /// Returns whether this is the state at `index`, and its configuration does not come from a later entry.
+    /// Returns whether this is the state at `index`. Also checks that the checkpoint's Raft configuration is not from a
+    /// later entry.
     pub(crate) fn is_at(&self, index: Index) -> bool {
         self.host.index() == index && self.header.configuration.0 <= index
     }

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// The running size and hash of a checkpoint that is being written, without its preamble.
 pub(super) struct Digest {
+    /// The description of the state for the backup, whose size and number of chunks grow with each `add`.
     state: PinnedState,
     hash: Xxh3,
     /// The number of preamble bytes that have yet to be skipped. The preamble begins the checkpoint and lists the
@@ -35,8 +36,8 @@ impl Digest {
         self.state.chunks += 1;
     }
 
-    /// Returns the description of the complete state. `kept_bytes` is the total size of the log entries that the
-    /// machine keeps as part of that state.
+    /// Returns the description of the complete state. A state machine may keep log entries as part of its state, and
+    /// `kept_bytes` is their total size.
     pub(super) fn finish(mut self, kept_bytes: u64) -> PinnedState {
         self.state.hash = self.hash.digest128();
         self.state.kept_bytes = kept_bytes;

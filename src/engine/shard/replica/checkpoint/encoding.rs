@@ -30,7 +30,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use std::{fmt, io, thread};
 
-/// The minimum pause between two pieces of a checkpoint, even an urgent one.
+/// The minimum pause between two `EncodedPiece`s of a checkpoint, even if the checkpoint is urgent.
 const URGENT_PAUSE: Duration = Duration::from_millis(1);
 
 /// The flags by which the shard controls the task that delivers the pieces of a checkpoint.
@@ -98,8 +98,8 @@ impl fmt::Display for EncodeFailure {
 /// A function that performs a trial: it decodes a checkpoint and discards the result.
 type TrialDecode = fn(&Registry, &mut Stream) -> Result<(), HostError>;
 
-/// Performs a full trial, by restoring a host as a node restart would. This also detects a state that can be decoded,
-/// but that the machine rejects.
+/// Performs a full trial, by restoring the machine as a node restart would. This also detects a state that can be
+/// decoded, but that the machine rejects.
 fn restore(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
     let mut host = Some(Host::restore_from(registry, bytes)?);
     guard::catch(&mut || drop(host.take())).map_err(|message| HostError::Panicked { message })

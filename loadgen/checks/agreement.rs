@@ -22,11 +22,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of polls before the replicas of a group must agree. The pauses add up to about five seconds.
 const POLLS_MAX: usize = 50;
 
-/// The number of polls that require an answer from every member that is asked. In a cluster that loadgen did not start,
-/// later polls need only a majority, provided that all answers agree.
+/// The number of initial polls that require an answer from every member that is asked. If loadgen did not start the
+/// cluster, the later polls need only a majority, provided that all answers agree.
 const POLLS_AWAITING_ALL: usize = 10;
 
-/// The maximum number of retries while nodes catch up, over all groups and nodes. The pauses add up to about a minute.
+/// The maximum number of retries in `await_catch_up`, counted over all groups and nodes. The pauses add up to about a
+/// minute.
 const CATCH_UP_POLLS_MAX: usize = 600;
 
 /// The timeout of one request to a node.
@@ -55,8 +56,9 @@ enum ChainComparison {
     Diverged(Index, [NodeId; 2]),
 }
 
-/// Waits until each member has applied its group's index in `reached`, so that nodes that were down can catch up. A
-/// member that does not catch up in time causes no error here, because [`check_all_groups`] reports it.
+/// Waits until the members of each group have applied the index that `reached` gives for the group. This lets nodes
+/// that were down catch up. A member that does not catch up in time causes no error here, and is left to
+/// [`check_all_groups`].
 pub(crate) fn await_catch_up(
     cluster: &Cluster,
     reached: &BTreeMap<GroupId, Index>,

@@ -228,8 +228,9 @@ impl Checker {
         .with("second", shown(second_index, second)))
     }
 
-    /// Checks a read of a session's command count. The count must include the `completed` commands that were answered
-    /// before the read was issued. It must not exceed `position.sequence`, the number of commands issued so far.
+    /// Checks a read of a session's command count. The count must be at least `completed`, the number of commands that
+    /// were answered before the read was issued. It must not exceed `position.sequence`, the number of commands issued
+    /// so far.
     pub(crate) fn on_tally(&mut self, position: CommandPosition, count: u64, completed: u64) {
         let issued = position.sequence.number();
         if self.first_violation.is_none() && !(completed..=issued).contains(&count) {
@@ -286,8 +287,8 @@ impl Checker {
         self.first_violation.get_or_insert(failure);
     }
 
-    /// Checks that a group's total grew during the run by exactly `counted`, the number of commands that its sessions
-    /// counted.
+    /// Checks that a group's total grew during the run by exactly `counted`, the sum of the command counts of its
+    /// sessions.
     pub(crate) fn on_sum(&mut self, group: GroupId, (before, after): (u64, u64), counted: u64) {
         if before.checked_add(counted) == Some(after) {
             return;

@@ -3,8 +3,9 @@
 //! Each item begins with a unique number. The number is tracked only from the push until the acknowledgement, so memory
 //! use does not grow with the length of the run.
 //!
-//! A take leases an item to the client, and the queue delivers the item again if the lease expires. The generator's
-//! leases outlast the run, so a second delivery is an error of the cluster.
+//! A take leases an item to the client, and the queue delivers the item again if the lease expires. The generator asks
+//! for leases of 24 hours, and assumes that none expires. A second delivery therefore counts as an error of the
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,6 +34,7 @@ enum Stage {
 #[derive(Debug, Default)]
 pub(crate) struct ItemTracker {
     open: BTreeMap<u64, Stage>,
+    /// The number that the next pushed item gets.
     next: u64,
     acknowledged_count: u64,
 }

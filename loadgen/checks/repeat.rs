@@ -30,8 +30,7 @@ const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The longest pause between two polls while no request is unanswered.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The number of consecutive polls without the result of a repeat after which a connection with unanswered requests is
-/// closed.
+/// A connection with unanswered requests is closed after this many consecutive polls that yield no result of a repeat.
 const SILENT_POLLS_MAX: u32 = 2_000;
 
 /// The pause after a failed attempt to connect.

@@ -139,8 +139,8 @@ impl RepeatLink {
         Ok(())
     }
 
-    /// Reads the answers that have arrived, and appends the results of repeats to `repeated`. Returns whether the node
-    /// still appears to be the leader.
+    /// Reads from the socket once, and appends the results of repeats to `repeated`. Returns `Elsewhere` if one of the
+    /// answers says that the node is not the leader.
     pub(crate) fn receive(&mut self, repeated: &mut Vec<RepeatResult>) -> io::Result<Leadership> {
         let count = match self.stream.read(&mut self.received) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),

@@ -36,12 +36,14 @@ pub(crate) struct ReadResult {
     pub(crate) puts: Option<u64>,
 }
 
-/// The expected state of one key: its newest acknowledged version, the stamp (first eight bytes) of that version's
-/// value, and the balance. For a `kv`, the balance is the number of puts.
+/// The expected state of one key.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyVersions {
+    /// The newest version that was acknowledged.
     newest: u64,
+    /// The first eight bytes of the value of that version.
     stamp: u64,
+    /// For a `map`, the balance that the file's header describes. For a `kv`, the number of puts.
     balance: u64,
 }
 

@@ -33,14 +33,15 @@ pub(super) struct CallDriver<'a> {
     pub(super) options: &'a Etcd,
     stop: &'a StopFlag,
     links: Vec<Link>,
-    /// One entry for each further operation that may begin: the index in `links` of the connection that it will use.
+    /// The capacity for new operations. Each entry allows one more operation, and holds the index in `links` of the
+    /// connection to use.
     free: VecDeque<usize>,
     keys: Keys,
     quota_guard: &'a mut QuotaGuard,
     answers: AnswerChecker<'a>,
     buffer: Vec<u8>,
-    /// The time of the last outcome, or the time at which an operation began while none was in flight, whichever is
-    /// later.
+    /// The time from which the cluster counts as silent. It is reset by each outcome, and when an operation begins
+    /// while none is in flight.
     last_progress_ns: u64,
 }
 

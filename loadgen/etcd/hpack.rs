@@ -10,8 +10,7 @@ const POST_HTTPS: [u8; 2] = [0x83, 0x87];
 const NEWEST: usize = 62;
 
 /// The characters of HPACK's Huffman code, grouped by code length from 5 to 12 bits. The code is canonical, so this
-/// table determines the code of each character. Characters with longer codes are omitted, because etcd's error messages
-/// do not contain them.
+/// table determines the code of each character. The rare characters with longer codes are omitted.
 const CHARACTERS: [&str; 8] = [
     "012aceiost",
     " %-./3456789=A_bdfghlmnpru",
@@ -69,11 +68,11 @@ fn put_number(flag: u8, number: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// Returns the literal values of a header block as one string, without numbers, the content type and the encoding
-/// `identity`.
+/// Returns the literal values of a header block, joined into one string. Leaves out numbers, the content type and the
+/// encoding `identity`.
 ///
-/// For the block that ends a failed call, the result includes the error message. The exception is a message that the
-/// server has sent before, and therefore sends as an index: the decoder keeps no dynamic table.
+/// For the block that ends a failed call, the result includes the error message. However, a server may send a repeated
+/// message as an index. That message is then missing, because the decoder keeps no dynamic table.
 pub(super) fn literal_values(mut block: &[u8]) -> Option<String> {
     let mut values = Vec::new();
     while let Some(first) = block.first() {

@@ -69,7 +69,9 @@ pub(super) struct Connection<Tag> {
     pub(super) out: Vec<u8>,
     /// The frames that are held back, in order, until the server enlarges the connection's send window.
     held: VecDeque<Vec<u8>>,
+    /// The remaining send window of the connection.
     window_bytes: usize,
+    /// The bytes of `DATA` frames that were received since the connection's receive window was last replenished.
     consumed_window_bytes: u32,
     /// The received bytes of a frame that is not complete yet.
     partial: Vec<u8>,

@@ -24,6 +24,7 @@ pub(super) enum Job {
     PutLeased(u32, i64),
     Renew(u32, i64),
     Revoke(u32, i64),
+    /// The final read of a key, after all writes have ended.
     ReadBack(u32),
     /// The streaming call of the watcher with this number.
     Watch(u16),
@@ -34,9 +35,10 @@ pub(super) enum Job {
 pub(super) struct Call {
     pub(super) job: Job,
     pub(super) began_ns: u64,
-    /// Two lower bounds for the revisions in the response, taken when the call was sent. The first is the newest
-    /// acknowledged revision of the store. The second is the newest known revision of the key, or 0 if the call does
-    /// not read the key.
+    /// Two lower bounds for the revisions in the response, taken when the call was sent:
+    ///
+    /// * the newest acknowledged revision of the store;
+    /// * the newest known revision of the key, or 0 if the call does not read the key.
     pub(super) floors: (u64, u64),
 }
 

@@ -92,6 +92,7 @@ impl Keys {
         }
     }
 
+    /// Returns the range that covers all keys of the generator.
     pub(super) fn all() -> RangeRequest {
         RangeRequest {
             key: PREFIX.into(),

@@ -21,6 +21,7 @@ pub(super) type CheckResult = Result<(), String>;
 #[derive(Clone, Copy, Debug, Default)]
 struct Version {
     revision: u64,
+    /// The time at which the put of this version began. The value contains it too.
     began_ns: u64,
     /// Whether a write to the key has failed. Such a write may still have been applied, so the final value is
     /// uncertain.
@@ -45,6 +46,7 @@ impl Revisions {
 #[derive(Debug)]
 pub(super) struct Ledger {
     keys: Vec<Version>,
+    /// Whether the keys are written with leases, and must therefore be gone at the end.
     are_leased: bool,
     newest: u64,
     written_revisions: Revisions,

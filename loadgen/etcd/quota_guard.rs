@@ -15,8 +15,8 @@ const QUOTA_DEFAULT_BYTES: u64 = 2 << 30;
 /// removal of the generator's keys.
 const FULL_PERCENT: u64 = 80;
 
-/// The estimated bytes that a store needs for each write, in addition to the key and the value. The sum of all three is
-/// doubled, because the store's pages may be half empty.
+/// The estimated bytes that a store needs for each write, in addition to the key and the value. The estimate for a
+/// write is twice the sum of key, value and overhead, because the store's pages may be half empty.
 const OVERHEAD_BYTES: u64 = 64;
 
 /// The pause between two polls of the store's size. etcd commits to its database file at this interval.
@@ -25,11 +25,14 @@ const POLL_INTERVAL_NS: u64 = 100_000_000;
 #[derive(Debug, Default)]
 pub(super) struct QuotaGuard {
     quota_bytes: u64,
+    /// The size of the store, as last reported.
     size_bytes: u64,
+    /// The estimated growth of the store for each write.
     write_bytes: u64,
+    /// The number of writes that have begun.
     begun_count: u64,
     /// The number of writes that had been answered when each of the last three polls began, oldest first. A reported
-    /// size is assumed to include only the writes of the oldest count.
+    /// size is assumed to include only as many writes as the oldest of these counts.
     answered_counts: [u64; 3],
     /// The number of writes that `size_bytes` is assumed to include.
     included_count: u64,
@@ -83,7 +86,7 @@ impl QuotaGuard {
     }
 
     /// Records the result of a status request, and schedules the next one. `status` is `None` if the request failed, or
-    /// if its connection was closed.
+    /// if new connections replace the one that it may have been sent on.
     pub(super) fn on_status(&mut self, status: Option<&StatusResponse>, now_ns: u64) {
         self.next_poll_ns = now_ns + POLL_INTERVAL_NS;
         if let Some(status) = status {

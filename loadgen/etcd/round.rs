@@ -43,10 +43,11 @@ pub(super) struct Round<'a> {
     end_ns: u64,
     time_ns: u64,
     stalled_ns: u64,
-    /// The number of operations that have succeeded. Like the counts of watch events (`seen_count`) and of failed
-    /// operations (`failed_count`), it includes the warm-up.
+    /// The number of operations that have succeeded, including the warm-up.
     done_count: u64,
+    /// The number of watch events that have arrived, including the warm-up.
     seen_count: u64,
+    /// The number of operations that have failed, including the warm-up.
     failed_count: u64,
     /// The first reason that the cluster gave for a failure.
     failure: Option<String>,

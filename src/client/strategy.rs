@@ -29,8 +29,9 @@ pub enum ReadAt {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Renewal {
-    /// The client renews the session four times per session timeout. All sessions of the group share the log entries
-    /// that confirm renewals. The session is suspended when the group has had no leader for about half of the timeout.
+    /// The client renews the session eight times per session timeout. That costs about four log entries per timeout,
+    /// which all sessions of the group share. The session is suspended when the group has had no leader for about half
+    /// of the timeout.
     #[default]
     Steady,
     /// The client renews the session ten times per session timeout. That costs at most twenty log entries per timeout,
@@ -47,11 +48,11 @@ pub struct Strategy {
     pub overflow: Overflow,
     /// The replica that serves a session's queries and events, or that answers a query without a session.
     pub read_at: ReadAt,
-    /// How often a session is renewed. A session without renewals still gets keep-alives, but the client cannot tell
-    /// whether they take effect.
+    /// How often a session is renewed. `None` means no renewals if `read_at` is `Leader`, and `Steady` otherwise. A
+    /// session without renewals still sends keep-alives, but the client cannot tell whether they take effect.
     pub renewal: Option<Renewal>,
-    /// A bound on staleness. A `Causal` or `Sequential` query reflects everything that was committed at least this long
-    /// before it was sent.
+    /// A bound on staleness. With it, a `Causal` or `Sequential` query may miss only the commands that were committed
+    /// within this time before the query was sent.
     pub staleness_max: Option<Duration>,
     /// If set, a query waits briefly until an entry after this index is applied. Ignored if `staleness_max` is set.
     pub after: Option<Index>,

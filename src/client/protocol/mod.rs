@@ -113,6 +113,7 @@ pub struct Protocol {
     random: Random,
     now_ns: u64,
     endpoints: Vec<String>,
+    /// Selects the endpoint, and the ready connection, that the next request for the map tries first.
     endpoint_cursor: usize,
     router: Router,
     maps: MapSearch,
@@ -122,6 +123,7 @@ pub struct Protocol {
     /// The queue of waiting sessions for each group whose leader is overloaded.
     overload_queues: BTreeMap<GroupId, OverloadQueue>,
     queries: Queries,
+    /// A counter with a random start, which spreads queries and reading sessions over the members of a group.
     asked_count: usize,
     timers: BTreeSet<(u64, Timer)>,
     /// A lower bound of the deadlines of all commands and queries.
@@ -135,19 +137,22 @@ pub struct Protocol {
     unacknowledged: Vec<SessionKey>,
     /// The buffer of the last delivered event, kept for reuse by the next event that arrives.
     spare_payload: Vec<u8>,
-    /// The `Linearizable` commands that stopped waiting before all sessions had received their events.
+    /// The `Linearizable` commands that completed although not all sessions had received the events that they
+    /// published.
     unreceived: BTreeSet<(SessionKey, SequenceNumber)>,
     /// The number of responses that refused a command.
     refused_count: u64,
     /// The reason for the most recent connection failure. It is reset when a connection becomes ready.
     last_failure: Option<String>,
-    /// The time since which every address has refused this client, as when it belongs to another cluster.
+    /// The time since which every endpoint has refused this client, for example because another cluster uses the
+    /// addresses.
     other_cluster_since_ns: Option<u64>,
     /// The sessions that were confirmed or suspended, and that `next_changed` has not returned yet.
     changed: BTreeSet<SessionKey>,
-    /// For each group, the recovery number and the log index that queries must reflect, as set by `at_least`.
+    /// For each group, the position in its log that queries must reflect, as set by `at_least`. A position is a
+    /// recovery number (see `recoveries`) and a log index.
     token_floors: BTreeMap<GroupId, (u32, Index)>,
-    /// For each group, the recovery number and the highest log index seen by ended sessions and by requests without a
+    /// For each group, the highest position that was seen by a session that has ended, or by a request without a
     /// session.
     seen_elsewhere: BTreeMap<GroupId, (u32, Index)>,
 }
@@ -336,8 +341,7 @@ impl Protocol {
             .map_or(0, |session| session.sequencer.len())
     }
 
-    /// Returns the highest log index that a session has seen. Another session that starts from this index reads no
-    /// older state.
+    /// Returns the highest log index that a session has seen, or `None` if the session does not exist.
     #[must_use]
     pub fn seen(&self, key: SessionKey) -> Option<Index> {
         self.sessions.get(key).map(|session| session.seen)
@@ -381,8 +385,8 @@ impl Protocol {
         self.submit_at(key, operation, Level::Sequential, deadline_ns, encode)
     }
 
-    /// Submits a command that completes only when the sessions have received the events that it publishes, or when the
-    /// wait for that has timed out. [`Self::take_unreceived`] then tells the two cases apart.
+    /// Submits a command whose completion waits until the events that it publishes have reached their sessions. If that
+    /// wait times out, the command completes anyway. [`Self::take_unreceived`] tells the two cases apart.
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::submit`].

@@ -19,9 +19,11 @@ const RESENT_COMMANDS_MAX: usize = 16;
 const RESENT_BYTES_MAX: usize = 64 << 10;
 
 impl Protocol {
-    /// Gives up a command if the session's last refusal was `NoSpace`, and no leader can have accepted the command. The
-    /// command is then never applied, so the returned refusal is its outcome. The skip is sent when the session next
-    /// sends. A session that represents an idempotency key sends no skip: the client detaches from it instead.
+    /// Gives up a command if the session's last refusal was `NoSpace`, and no leader can have accepted the command.
+    /// Returns that refusal, which is the command's outcome.
+    ///
+    /// The command is replaced by a skip, which goes out when the session next sends. A session that was opened for an
+    /// idempotency key sends no skip. The client detaches from that session instead.
     pub(crate) fn give_up_for_space(
         &mut self,
         key: SessionKey,
@@ -128,7 +130,8 @@ impl Protocol {
         })
     }
 
-    /// Called when the leader has answered a request, and so has capacity for another. Lets queued sessions send.
+    /// Called when the leader has answered a command or a close request, and so has capacity for another. Lets queued
+    /// sessions send.
     pub(super) fn on_leader_capacity_freed(&mut self, group: GroupId) {
         if let Some(queue) = self.overload_queues.get_mut(&group) {
             queue.on_answered();

@@ -6,8 +6,9 @@
 //! A forced recovery of a group can discard entries and reuse their indexes. So a position consists of an index and a
 //! *recovery number*, which is 0 at first and changes with each forced recovery of the group.
 //!
-//! Not done: positions are ordered by this number, although under current rules it is random. The cluster's map has
-//! only the count of recoveries. So after a forced recovery, a token can carry the wrong number and be refused.
+//! Known limitation: this file orders positions by their recovery numbers, but current servers choose these numbers at
+//! random. The cluster's map has only the count of recoveries. So after a forced recovery, a token can carry the wrong
+//! number and be refused.
 
 use super::Protocol;
 use crate::protocol::state::session::Session;
@@ -35,11 +36,10 @@ fn note_seen(positions: &mut Positions, session: &Session) {
 }
 
 impl Protocol {
-    /// Requires that the queries of this group which are sent from now on are answered from a state at or after
-    /// `index`.
+    /// Makes all later queries to `group` reflect at least the log entry at `index`.
     ///
     /// `recovery` is the recovery number that the group had at that index. The requirement ends when the group has a
-    /// higher one. The index must exist in that version of the group's log, or the queries are never answered.
+    /// higher recovery number. The index must exist in the group's log, or the queries are never answered.
     /// [`Self::identify`] can check that.
     pub fn at_least(&mut self, group: GroupId, recovery: u32, index: Index) {
         raise(&mut self.token_floors, group, (recovery, index));

@@ -27,8 +27,8 @@ pub(super) const PROBE_AFTER_NS: u64 = 250_000_000;
 pub(super) const PROBE_PAUSE_SHARE: u64 = 8;
 
 impl RequestNumber {
-    /// Returns the request number of a probe. The slot field holds the number of the silent link plus one. The group is
-    /// stored like the generation of a query.
+    /// Returns the request number of a probe. It reuses the layout of a query's number: the slot holds the number of
+    /// the silent link plus one, and the generation holds the group id.
     const fn of_probe(link: u32, group: GroupId) -> Self {
         Self {
             kind: RequestKind::Map,

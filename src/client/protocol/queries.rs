@@ -1,8 +1,8 @@
 //! Chooses a node for each query, and sends the query there.
 //!
-//! A query of a session uses one of the session's connections: that to the leader, or that to the replica which the
-//! session reads from. A query without a session goes to the leader or to another member, depending on the options. The
-//! client finds these nodes in the *map*, its copy of the cluster's nodes and groups.
+//! A query of a session goes to the replica that the session reads from, which is the leader by default. A query
+//! without a session goes to the leader or to another member, depending on the options. The client finds these nodes in
+//! the *map*, its copy of the cluster's nodes and groups.
 //!
 //! Commands without a session (`QueryKind::Loose`) and `Identify` requests can be repeated too, so they take the same
 //! path.
@@ -25,9 +25,11 @@ use margay_wire::client::{
 /// Where a query can be sent at the moment, or why it cannot be sent.
 enum Route {
     On(ConnectionId, Attachment, Index),
+    /// The query must wait, for example for a connection.
     Wait,
     /// The map does not contain this group.
     NoGroup,
+    /// The query's session has ended.
     Gone,
 }
 
@@ -155,8 +157,8 @@ impl Protocol {
         }
     }
 
-    /// Returns the sequence number of the last command that a query which is submitted now must reflect, or 0 if there
-    /// is none.
+    /// Returns the sequence number of the session's last command, which a new query must reflect. Returns 0 if there is
+    /// no such command, or if the level is `Causal`.
     pub(super) fn issued_before(
         &self,
         session: Option<SessionKey>,
@@ -227,7 +229,7 @@ impl Protocol {
     }
 
     /// Routes a query to the first member with a ready connection, starting at the member that `turn` selects. Members
-    /// without a ready connection are dialed and skipped.
+    /// without a ready connection are dialed and skipped. `tried` is the number of failed attempts so far.
     ///
     /// `last` names two members to avoid. The first has refused the query before, and is used as a last resort. The
     /// second is the leader if it must not be asked.

@@ -1,4 +1,5 @@
-//! Accepts queries from the application, and the other requests that are retried and completed in the same way.
+//! Accepts queries from the application. Commands without a session and `Identify` requests enter here too, because
+//! they are retried and completed like queries.
 
 use super::Protocol;
 use crate::protocol::keys::QueryKey;

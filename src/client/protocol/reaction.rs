@@ -6,9 +6,10 @@ use margay_wire::Refusal;
 /// What a session does when one of its commands is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reaction {
-    /// Wait, then resend from this command on.
+    /// Wait, then resend this command and all later ones. After a lasting lack of disk space, the session may give up
+    /// the command instead.
     Wait,
-    /// Resend from this sequence number on.
+    /// Resend the commands, starting at this sequence number.
     Repeat(SequenceNumber),
     /// The group will never accept the command. Send a skip (a no-op) under its sequence number, and complete the
     /// command with the refusal.

@@ -19,15 +19,16 @@ use margay_wire::{Code, WireError};
 /// How long the first queries of a session wait for its read replica, before they go to the leader.
 const HOLD_NS: u64 = 500_000_000;
 
-/// How long a read replica may send no event, although an answer has shown that more events exist.
+/// How long a session waits for the next event from its read replica, once it knows that more events exist. After that,
+/// it leaves the replica.
 const EVENT_TIMEOUT_NS: u64 = 500_000_000;
 
 /// How long a session avoids a read replica that it had to leave. Also the limit of the backoff between two attempts to
 /// find a replica, unless `retry_ns_max` is greater.
 const AVOID_NS: u64 = 1_000_000_000;
 
-/// The number of failed attempts after which `NotReady` makes a session avoid the replica. A replica answers `NotReady`
-/// until it has applied the entry that opened the session.
+/// A replica answers `NotReady` until it has applied the entry that opened the session. After this many failed
+/// attempts, the session stops waiting for that, and avoids the replica.
 const NOT_READY_COUNT_MAX: u32 = 5;
 
 /// The result of looking for a replica.
@@ -162,8 +163,8 @@ impl Protocol {
         }
     }
 
-    /// Chooses a member of the group according to `at`, except the nodes in `passed`, and dials the candidates. `turn`
-    /// selects the first candidate. `slot` selects one of the parallel connections to a shard.
+    /// Chooses a member of the group according to `at`, and dials the candidates. The nodes in `passed` are excluded.
+    /// `turn` selects the first candidate. `slot` selects one of the parallel connections to a shard.
     pub(super) fn choose_replica(
         &mut self,
         at: ReadAt,
@@ -273,9 +274,8 @@ impl Protocol {
         Ok(())
     }
 
-    /// Records that an answer has shown that the session has events up to `number`, and sets a timer if the read
-    /// replica has not sent them yet. A stopped or stuck replica reports nothing, so this timer is how the client
-    /// detects it.
+    /// Records that the session has events up to `number`, as some answer has shown. Sets a timer if the read replica
+    /// has not sent them yet. A stopped or stuck replica reports nothing, so this timer is how the client detects it.
     pub(super) fn expect_events(&mut self, key: SessionKey, number: u64) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;

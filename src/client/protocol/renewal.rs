@@ -24,8 +24,8 @@ use margay_wire::client::{self, Answer, Open, Renew, Response};
 use margay_wire::{Code, Refusal, WireError};
 
 impl Protocol {
-    /// Returns when the client sent the newest request that the group has confirmed for this session. The group cannot
-    /// expire the session until its own clock has counted one session timeout from that time.
+    /// Returns the send time of this session's newest confirmed request. The group cannot expire the session until its
+    /// own clock has counted one session timeout from that time.
     ///
     /// Returns `None` unless the session is open and has a [`Renewal`].
     #[must_use]

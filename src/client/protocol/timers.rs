@@ -124,9 +124,10 @@ impl Protocol {
         ));
     }
 
-    /// Returns whether a map request, a query or a session's bind request waits for an answer on this connection. Such
-    /// a connection must stay watched, because no further write may restart its silence timer. Bound sessions do not
-    /// count, because their keep-alives restart the timer.
+    /// Returns whether a map request, a query or a session's bind request waits for an answer on this connection.
+    ///
+    /// A write starts the silence timer, but there may be no further write to such a connection. So the timer must keep
+    /// running. Bound sessions do not count, because their keep-alives are writes.
     fn is_awaited(&self, connection: ConnectionId) -> bool {
         let is_asked = |key| {
             let session = self.sessions.get(key);
@@ -137,8 +138,8 @@ impl Protocol {
             || self.sessions.keys().any(is_asked)
     }
 
-    /// Starts the keep-alives of a connection, unless they are already running. They continue as long as a session is
-    /// bound to the connection.
+    /// Starts the keep-alives of a connection, unless they are already running. They continue as long as a session uses
+    /// the connection, for commands or only for reading.
     pub(super) fn begin_keep_alives(&mut self, connection: ConnectionId) {
         let due_ns = self.now_ns + self.keep_alive_interval_ns();
         if let Some(link) = self.link_mut(connection)

@@ -1,7 +1,8 @@
 //! A fair semaphore that limits the concurrent calls of the blocking client.
 //!
-//! The driver refuses a command when too many commands or bytes are waiting to be sent. Each call therefore first
-//! acquires permits according to its size. If too few are free, calls wait in order of arrival instead of failing.
+//! The client's I/O thread refuses a command when too many commands or bytes are waiting to be sent. A call therefore
+//! first acquires permits according to its size. If too few are free, calls wait in order of arrival instead of
+//! failing.
 
 use crate::calls::answer::{AnswerSender, answer_channel};
 use crate::calls::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
@@ -18,6 +19,7 @@ const PERMIT_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
 /// A fixed number of permits, and the queue of calls that wait for them.
 #[derive(Debug)]
 pub(super) struct CallSemaphore {
+    /// The total number of permits.
     count: usize,
     state: Mutex<State>,
 }
@@ -63,8 +65,8 @@ impl CallSemaphore {
         }
     }
 
-    /// Blocks until the permits for a call of `bytes` bytes are free, and takes them. Returns `None` after nine tenths
-    /// of the time until `until_ns`, because the last tenth is reserved for the answer to the call.
+    /// Blocks until the permits for a call of `bytes` bytes are free, and takes them. `until_ns` is the deadline of the
+    /// call. Gives up and returns `None` after nine tenths of the remaining time, which leaves a tenth for the answer.
     pub(super) fn acquire(&self, bytes: usize, until_ns: u64) -> Option<CallPermit<'_>> {
         let permits = bytes.div_ceil(PERMIT_BYTES).clamp(1, self.count);
         let now_ns = now_ns();

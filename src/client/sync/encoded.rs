@@ -1,4 +1,4 @@
-//! The call of the blocking client that takes a query as an id and encoded bytes, instead of as a Rust type. See
+//! Lets the blocking client send a query as an operation id and encoded bytes, instead of as a Rust type. See
 //! [`crate::encoded`].
 
 use super::session::Session;

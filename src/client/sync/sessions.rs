@@ -1,7 +1,7 @@
 //! Keeps the sessions of the blocking client.
 //!
-//! All handles of a client share one session in each group, which the first call that needs it opens. A program can
-//! also open an `OwnSession` for its exclusive use, which is held by an `OwnSessionGuard`.
+//! The handles of a client share one session in each group. That session is opened by the first call that needs it. A
+//! program can also open an `OwnSession` for its exclusive use. An `OwnSessionGuard` keeps such a session open.
 
 use super::call_semaphore::CallSemaphore;
 use crate::calls::status::SessionStatus;
@@ -95,7 +95,7 @@ impl Drop for OwnSessionGuard {
     }
 }
 
-/// Locks a mutex and ignores poisoning, because no code that can panic runs while these locks are held.
+/// Locks a mutex and ignores poisoning.
 fn lock<T>(shared: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

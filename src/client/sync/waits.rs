@@ -1,6 +1,8 @@
-//! The blocking versions of the primitives with which the shared code in `handles` waits and spawns background work.
-//! They block the calling thread, so the futures of that code need no async runtime. `asynchronous/waits.rs` has the
-//! Tokio versions.
+//! Provides the functions with which the code in `handles` waits and spawns background work. That code is shared by the
+//! blocking and the Tokio client.
+//!
+//! The versions here block the calling thread, so they need no async runtime. `asynchronous/waits.rs` has the Tokio
+//! versions.
 
 use crate::calls::answer::{wait, wait_within};
 use crate::error::ClientError;

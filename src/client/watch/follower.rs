@@ -67,11 +67,14 @@ pub(crate) struct GroupWatchTask<L> {
     access: L,
     options: WatchOptions,
     sender: UpdateSender,
-    /// The version up to which all changes were sent to the program, or precede the start of the watch. `None` if the
-    /// watch starts at the current version, which is not known yet.
+    /// The version from which the follower resumes. Each change up to this version was sent to the program, or precedes
+    /// the start of the watch. `None` if the watch starts at the current version, until the group has reported that
+    /// version.
     known: Option<u64>,
-    /// The history (cluster, group and recovery number) to which the version `known` belongs, if it is known.
+    /// The history to which the version `known` belongs, if the follower has learned it. A `History` identifies a group
+    /// and its last forced recovery. Versions can be compared only within one history.
     history: Option<History>,
+    /// Whether the watch has been registered in this group at least once.
     has_begun: bool,
 }
 
@@ -190,8 +193,8 @@ impl<L: GroupAccess> GroupWatchTask<L> {
 
     /// Forwards the session's events to the program, and reports `Reached` whenever the follower has caught up.
     ///
-    /// All events up to the version `reached` are already in `events`, because the client receives them before the
-    /// answer from which that version was taken.
+    /// All events up to the version `reached` are already in `events`. The version comes from an answer, and the client
+    /// delivers an answer only after the events that precede it.
     async fn forward_events(
         &mut self,
         session: &L::Session,

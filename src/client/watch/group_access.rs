@@ -1,5 +1,7 @@
-//! The interface between a `Follower`, which fetches the changes of one group for a watch, and the client that it runs
-//! in. The blocking and the Tokio client both implement it, so the logic of a watch is written only once.
+//! Defines the calls that a watch makes to one group. The caller is a *follower* (`GroupWatchTask`), which fetches the
+//! changes of that group.
+//!
+//! The blocking and the Tokio client both implement these calls, so the logic of a watch is written only once.
 
 use crate::calls::answered::Answered;
 use crate::calls::lookups::{RequestQueue, cluster_of, stamp_of};
@@ -15,13 +17,12 @@ use margay_types::{ClusterId, GroupId, Stamp};
 use margay_wire::client::QueryLevel;
 
 /// Identifies the sequence of changes to which a version belongs. Versions can be compared only within one history.
-///
-/// `stamp` distinguishes groups that were given the same id. `recovery` changes with each forced recovery of the group,
-/// which may discard committed changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct History {
     pub(crate) cluster: ClusterId,
+    /// Distinguishes groups that were given the same id.
     pub(crate) stamp: Stamp,
+    /// Changes with each forced recovery of the group, which may discard committed changes.
     pub(crate) recovery: u32,
 }
 

@@ -64,9 +64,10 @@ impl WatchOptions {
     /// Makes the watch deliver the changes after `version`. Unless `version` is 0, all watched keys must be in one
     /// group.
     ///
-    /// Prefer [`Self::after`]. A bare version does not identify its keyspace, or the forced recoveries that its group
-    /// has had. And a version from `List` or `Get` describes only one key, so it is not a safe starting point for other
-    /// keys.
+    /// Prefer [`Self::after`], for two reasons:
+    ///
+    /// * A bare version does not identify its keyspace, or the forced recoveries that its group has had.
+    /// * A version from `List` or `Get` describes only one key, so it is not a safe starting point for other keys.
     #[must_use]
     pub fn after_version(self, version: u64) -> Self {
         let start = Start::AfterVersion(version);
@@ -88,8 +89,9 @@ impl WatchOptions {
         }
     }
 
-    /// Returns a copy with the same keys and level, but without the starting point. The watch keeps one copy per group,
-    /// and a position has an entry for each group, so copying it would take quadratic memory.
+    /// Returns a copy with the same keys and level, but without the starting point. The watch keeps one copy of the
+    /// options per group. A position has an entry for each group, so a position in every copy would take quadratic
+    /// memory.
     pub(super) fn without_position(&self) -> Self {
         Self {
             key: self.key.clone(),

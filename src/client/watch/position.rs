@@ -16,16 +16,18 @@ use std::collections::BTreeMap;
 /// Only a watch creates positions, because it is not safe to resume from the version of a listed or written key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
+    /// The fingerprint of the watched key or prefix.
     pub(super) keys: u64,
     /// The progress in each group. If a group is missing, none of its changes were delivered.
     pub(super) marks: BTreeMap<GroupId, Mark>,
 }
 
-/// The progress of a watch in one group: the changes up to `version` were delivered. `history` identifies the group and
-/// its recovery number, because versions cannot be compared across forced recoveries.
+/// The progress of a watch in one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
+    /// Identifies the group and its last forced recovery, because versions cannot be compared across such recoveries.
     pub(super) history: History,
+    /// The version up to which the changes were delivered.
     pub(super) version: u64,
 }
 

@@ -44,8 +44,9 @@ pub enum Update {
     },
     /// The watch is in contact with all its groups, and has delivered all changes that it had to catch up on.
     CaughtUp,
-    /// Changes may be delayed until the next `CaughtUp`. The watch recovers by itself. Of the changes that it misses
-    /// meanwhile, it may deliver only the deletions and the latest value of each key.
+    /// The watch is interrupted, and recovers by itself. Changes may be delayed until the next `CaughtUp`. If a key
+    /// changes several times meanwhile, the watch may skip its intermediate values. Deletions and the latest values are
+    /// delivered.
     Interrupted(Interruption),
     /// The watch cannot determine what has changed. **Discard your copy of the keys.** The current values of all
     /// watched keys follow.
@@ -62,7 +63,7 @@ pub enum Interruption {
     /// Events were dropped because they were not read in time, or could not be decoded.
     #[error("events are lost")]
     EventsLost,
-    /// A key has changed that is too long to fit into an event.
+    /// A changed key is too long to fit into an event.
     #[error("a key is too large for an event")]
     LongKey,
     /// The watch's session has ended. The watch opens a new one.
@@ -71,7 +72,8 @@ pub enum Interruption {
     /// A call has failed, and will be retried.
     #[error(transparent)]
     Call(ClientError),
-    /// The group has too many watches to register this watch for its new session. The watch retries.
+    /// The watch could not register again after it had opened a new session, because the group has too many watches.
+    /// The watch retries.
     #[error("there are too many watches")]
     Crowded,
 }

@@ -29,7 +29,8 @@ const OVERHEAD_BYTES: usize = 256;
 /// A message from a follower to the program's end of the channel.
 #[derive(Debug)]
 pub(super) enum Item {
-    /// A change of a key. Once the program takes it, all changes of the group up to the mark are delivered.
+    /// A change of a key, and the progress (`Mark`) that the watch has made in the group once the program takes this
+    /// item.
     Change(Update, Mark),
     /// The follower is in contact with its group, and has sent all changes up to the mark.
     Reached(Mark),
@@ -53,10 +54,11 @@ struct State {
     round: Option<u64>,
     /// The groups in which the watch has not yet been registered for the first time.
     unregistered: BTreeSet<GroupId>,
-    /// The position after the last item that the program has taken. `behind` (the groups that have not caught up) and
-    /// `interruption` (the last one reported) also reflect only the items that were taken.
+    /// The position after the last item that the program has taken.
     position: Position,
+    /// The groups that have not caught up, according to the items that the program has taken.
     behind: BTreeSet<GroupId>,
+    /// The last interruption that was reported to the program since the last `CaughtUp`.
     interruption: Option<Interruption>,
     program_waker: Option<Waker>,
     follower_wakers: BTreeMap<GroupId, Waker>,
@@ -77,7 +79,7 @@ pub(super) struct UpdateSender {
     round: u64,
 }
 
-/// Locks the state and ignores poisoning, because no code that can panic runs while the lock is held.
+/// Locks the state and ignores poisoning.
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }

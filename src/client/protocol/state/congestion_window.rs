@@ -46,9 +46,9 @@ impl CongestionWindow {
         self.answered = 0;
     }
 
-    /// Counts an answer, and grows the window after a full round of answers. `window` is the group's own limit on
-    /// commands in flight, which always applies. Once the congestion window reaches that limit, it becomes unlimited
-    /// again.
+    /// Counts an answer, and grows the congestion window after a full round of answers. The argument `window` is
+    /// another limit: the number of commands in flight that the group allows. Once the congestion window reaches that
+    /// limit, it becomes unlimited again.
     pub(crate) fn on_answered(&mut self, window: u32) {
         if self.size == u32::MAX {
             return;

@@ -89,14 +89,15 @@ pub(crate) struct Link {
     pub(crate) address: String,
     /// The kind of `address`. After a failed dial, this is the kind to try next.
     pub(crate) address_kind: AddressKind,
-    /// The identity of the data directory whose node last accepted a hello on this link.
+    /// The node that last accepted a hello on this link, identified by the id of its data directory.
     pub(crate) answerer: Option<Incarnation>,
     /// Whether the map has shown that the node which last answered has left the cluster, or has moved.
     pub(crate) has_node_left: bool,
     /// The reason why the last connection or dial failed. It is reset when a connection becomes ready.
     pub(crate) failure: Option<String>,
-    /// The number of the request that got the last map from this link, if that map may be outdated, and otherwise 0. A
-    /// map may be outdated if its node had no contact with a quorum of the cluster's metadata group. During the
+    /// If the last map from this link may be outdated, the number of the request that fetched it. Otherwise 0.
+    ///
+    /// A map may be outdated if its node had no contact with a quorum of the cluster's metadata group. During the
     /// client's first search for a map, it is enough that the node lacked a connection to another node.
     pub(crate) unconfirmed_map: u64,
     /// The frames to send, in plain text.
@@ -104,8 +105,8 @@ pub(crate) struct Link {
     /// The number of bytes that were already sent from `out`, or with TLS from `LinkTls::records`.
     out_sent: usize,
     pub(crate) tls: Option<Box<LinkTls>>,
-    /// The generation that connects without TLS, because the node seems to have none. Unless the link is falling back
-    /// to plain text, this is an earlier generation.
+    /// The generation in which the link connects without TLS. When the node seems to have no TLS, this is set to the
+    /// next generation. So the fallback lasts for one dial.
     pub(crate) plain_generation: u32,
     /// The part of the server's hello that has arrived.
     pub(crate) hello: Vec<u8>,
@@ -119,7 +120,8 @@ pub(crate) struct Link {
     pub(crate) greeting_ns: u64,
     /// When the connection became ready.
     pub(crate) ready_ns: u64,
-    /// The time at which the client began to wait for an answer, or `None` if bytes have arrived since.
+    /// The time at which the client began to wait for an answer, or `None` if it does not wait. Received bytes reset it
+    /// to `None` once the link is ready.
     pub(crate) asked_at_ns: Option<u64>,
     /// Whether a silence timer exists for this connection.
     pub(crate) is_silence_armed: bool,

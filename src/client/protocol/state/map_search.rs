@@ -9,13 +9,16 @@ use crate::protocol::state::backoff::Backoff;
 /// The state of the search for a newer map.
 #[derive(Debug, Default)]
 pub(crate) struct MapSearch {
+    /// Whether a search is in progress.
     pub(crate) is_wanted: bool,
+    /// The connection on which a map request is in flight.
     pub(crate) asked: Option<ConnectionId>,
-    /// The number of map requests so far, which also numbers them. `answered` is the request with which the last search
-    /// ended.
+    /// The number of map requests so far. Requests are numbered from 1, so this is also the number of the latest
+    /// request.
     pub(crate) asked_count: u64,
+    /// The number of the request with which the last search ended.
     pub(crate) answered: u64,
-    /// Whether a caller needs a map from a later request than the request in flight.
+    /// Whether another search must follow this one, because a caller needs a map that is requested after its call.
     pub(crate) is_wanted_again: bool,
     /// If no map has arrived by this time, another node is asked.
     pub(crate) late_ns: u64,

@@ -1,9 +1,9 @@
 //! Queues the sessions of one group, so that they send in turns while the group's leader is overloaded.
 //!
-//! A session's congestion window never falls below one command. With tens of thousands of sessions that is still too
-//! much, and the leader would spend its time refusing commands. So the sessions share a *credit* of commands that they
-//! may send. Each answer earns one command, and a periodic *top-up* adds a few more. The top-ups test whether the
-//! leader can take more load, and keep the sessions going when no answers arrive.
+//! Each session limits its own load, but may always send at least one command. With tens of thousands of sessions that
+//! is still too much, and the leader would spend its time refusing commands. So the sessions share a *credit* of
+//! commands that they may send. Each answer earns one command, and a periodic *top-up* adds a few more. The top-ups
+//! test whether the leader can take more load, and keep the sessions going when no answers arrive.
 //!
 //! After each refusal, a few answers are *forfeited*: they earn no credit. That leaves capacity at the leader for other
 //! clients.
@@ -40,6 +40,7 @@ pub(crate) struct OverloadQueue {
     credit: i64,
     /// The number of upcoming answers that earn no credit.
     forfeits: u32,
+    /// The time of the last refusal.
     refused_ns: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Stores the queries that have no answer yet. A query changes nothing, so it can be resent to any node until its
-//! deadline.
+//! Stores the queries that have no answer yet. A query changes nothing, so it can be resent until its deadline. A few
+//! other requests that may be repeated are stored here too (see `QueryKind`).
 
 use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
 use crate::protocol::state::backoff::Backoff;
@@ -51,8 +51,7 @@ pub(crate) enum QueryKind {
     Later(Index),
     /// A command without a session (consistency level `None`).
     Loose,
-    /// A request for the group's identity, which includes its recovery number. The answer also shows whether the
-    /// group has reached this index.
+    /// A request for the group's `Identity`. The answer also shows whether the group has reached this index.
     Identify(Index),
 }
 
@@ -68,7 +67,7 @@ pub(crate) struct PendingQuery {
     pub(crate) operation: OperationId,
     pub(crate) payload: Vec<u8>,
     pub(crate) deadline_ns: u64,
-    /// The value of the client's query counter for this query. It determines which member is asked first.
+    /// A counter value that selects which member is asked first.
     pub(crate) turn: usize,
     /// The connection on which the query was sent, or `None` while it waits to be sent.
     pub(crate) sent_on: Option<ConnectionId>,
@@ -95,7 +94,7 @@ pub(crate) struct Queries {
     /// The queries that are backing off, ordered by the end of their pause. The ends are rounded, so that a thousand
     /// queries do not cause a thousand wake-ups.
     paused: BTreeSet<(u64, QueryKey)>,
-    /// While the cluster's map lacks the group of a query, no newer map is requested for that reason before this time.
+    /// The earliest time at which a query whose group is missing from the map may cause another map request.
     pub(crate) map_again_at_ns: u64,
 }
 

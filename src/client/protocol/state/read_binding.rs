@@ -35,6 +35,7 @@ pub(crate) struct ReadReplica {
 /// The state of a session that should read from a chosen replica.
 #[derive(Debug)]
 pub(crate) struct ReadBinding {
+    /// The application's choice of replica.
     pub(crate) at: ReadAt,
     pub(crate) stage: Stage,
     /// The number of the latest attach request. Answers to earlier requests are ignored.
@@ -46,13 +47,13 @@ pub(crate) struct ReadBinding {
     pub(crate) backoff: Backoff,
     /// The time of the next check of this binding. A timer with another time is outdated.
     pub(crate) check_at_ns: u64,
-    /// The session's first queries wait for the binding until this time, so that they are answered where the
-    /// application wants. It is 0 once the wait is over.
+    /// The session's first queries wait for the binding until this time, so that the chosen replica answers them. It is
+    /// `u64::MAX` until the session is bound to the leader, and 0 once the wait is over.
     pub(crate) holds_until_ns: u64,
     /// The highest event number that any answer has shown to exist.
     pub(crate) announced_event: u64,
-    /// The number of events that had been received when the replica was found to lag behind `announced_event`. The
-    /// session leaves the replica if no more have arrived by the next check.
+    /// Set when the replica is found to lag behind `announced_event`. Holds the number of events that the session had
+    /// received by then. The session leaves the replica if no more have arrived by the next check.
     pub(crate) stalled_at: Option<u64>,
 }
 

@@ -25,10 +25,11 @@ pub(crate) fn suspension_ns(confirmed_ns: u64, timeout_ms: u32) -> u64 {
 #[derive(Debug)]
 pub(crate) struct Renewals {
     pub(crate) pace: Renewal,
-    /// The time at which the client sent the newest request that an applied entry has confirmed.
+    /// The send time of the newest request that the group has confirmed.
     confirmed_ns: u64,
     /// The number and the send time of each unanswered renewal, the oldest first.
     sent: VecDeque<(u64, u64)>,
+    /// The number of the latest renewal.
     count: u64,
 }
 
@@ -46,8 +47,10 @@ impl Renewals {
         self.confirmed_ns
     }
 
-    /// Returns the time between two renewals. When the leader writes an entry, it confirms only the newest renewal.
-    /// Sending more renewals than the leader writes entries therefore makes `confirmed_ns` more recent.
+    /// Returns the time between two renewals.
+    ///
+    /// `Steady` sends more renewals than the leader writes entries for them. Each entry confirms the newest renewal
+    /// that is waiting, so the extra renewals keep `confirmed_ns` more recent.
     pub(crate) fn interval_ns(&self, timeout_ms: u32) -> u64 {
         let parts = match self.pace {
             Renewal::Steady => 8,

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 struct Route {
     leader: Option<NodeId>,
     term: Term,
+    /// Selects the member to ask while no leader is known.
     cursor: usize,
     /// The last term for which a map was requested in order to learn the leader.
     looked_up_term: Term,
@@ -140,8 +141,7 @@ impl Router {
         route.leader.take_if(has_left);
     }
 
-    /// Applies a hint about a group's leader. `asked` is the node that gave the hint instead of serving a request, if
-    /// there is such a node.
+    /// Applies a hint about a group's leader. If the hint came with a refusal, `asked` is the node that refused.
     pub(crate) fn on_hint(
         &mut self,
         group: GroupId,
@@ -158,8 +158,8 @@ impl Router {
             route.leader = None;
         }
         let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
-        // A leader that the map lacks is passed over only if `asked` is set. `install` applies the hints of a new map
-        // before it stores that map, so those hints may name nodes that `self.map` lacks.
+        // Move on from a leader that the map lacks only if `asked` is set. `install` passes no `asked`, and applies the
+        // hints of a new map before it stores that map. Its hints may therefore name nodes that `self.map` still lacks.
         if route.leader.is_none() || (asked.is_some() && route.mapped_leader(map).is_none()) {
             route.pass_over(map, group, self.start, asked);
         }

@@ -190,9 +190,9 @@ impl Sequencer {
 
     /// Returns whether this command, which was refused for lack of space, blocks a later command that may free space.
     ///
-    /// If the refused command has no deadline, or its deadline has already passed, later commands with the same
-    /// operation do not count. So a steady stream of such writes waits until the disk has space again, instead of being
-    /// skipped.
+    /// While the refused command has a deadline ahead, any later unanswered command counts. Otherwise only commands
+    /// with a different operation count. So a steady stream of identical writes without deadlines waits until the disk
+    /// has space again, instead of being skipped.
     pub(crate) fn blocks_later(&self, sequence: SequenceNumber) -> bool {
         let operation =
             |it: &InFlightCommand| CommandView::decode(&it.payload).ok().map(|it| it.operation);

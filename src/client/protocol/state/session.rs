@@ -53,11 +53,12 @@ pub(crate) enum CloseStage {
     Asked,
 }
 
-/// The id of a session in its group, and the group's recovery number (`incarnation`), which changes with each forced
-/// recovery.
+/// The identity of an open session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
+    /// The id of the session in its group.
     pub(crate) session: SessionId,
+    /// The group's recovery number, which changes with each forced recovery.
     pub(crate) incarnation: u32,
 }
 
@@ -90,8 +91,9 @@ pub(crate) struct Session {
     pub(crate) shortage: SpaceShortage,
     /// The number of redirects and resends since the session last made progress.
     pub(crate) redirects: u32,
-    /// How often the session has moved to the next of the parallel connections to its shard.
+    /// The number of times that the session has moved to the next of the parallel connections to its shard.
     pub(crate) lane_offset: u32,
+    /// The number of commands in flight that the group allows this session.
     pub(crate) window: u32,
     /// The highest log index that the session has seen.
     pub(crate) seen: Index,
@@ -100,9 +102,11 @@ pub(crate) struct Session {
     pub(crate) answered: Index,
     /// The number of the last event that was received. All earlier events were received too, or were reported as lost.
     pub(crate) events_received: u64,
-    /// The last event whose acknowledgement was put into a command, which carries it into the log.
+    /// The number of the last event that a command has acknowledged. The command carries the acknowledgement into the
+    /// log.
     pub(crate) events_logged: u64,
-    /// How often the session has subscribed to its events. Events are sent through the newest subscription.
+    /// The number of times that the session has subscribed to its events. Events are sent through the newest
+    /// subscription.
     pub(crate) listen_count: u32,
     pub(crate) overflow: Overflow,
     pub(crate) inbox: Inbox,

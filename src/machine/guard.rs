@@ -1,8 +1,8 @@
 //! Catches the panics of a state machine.
 //!
-//! Catching a panic needs `std`, but this crate is `no_std`. So the `Host`, which runs a state machine, makes each call
-//! through a *guard*, a function that is supplied to it. With the feature `std`, `Registry::new` chooses the guard
-//! `catch`. Without the feature it chooses `call`, which catches nothing.
+//! Catching a panic needs `std`, but this crate is `no_std`. So the `Host`, which runs a state machine, calls the
+//! machine through a function that is supplied to it, the *guard*. With the feature `std`, `Registry::new` chooses the
+//! guard `catch`. Without the feature it chooses `call`, which catches nothing.
 
 use alloc::string::String;
 

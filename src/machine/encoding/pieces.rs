@@ -21,8 +21,8 @@ pub trait Sink {
     /// Appends the next bytes.
     fn put(&mut self, bytes: &[u8]);
 
-    /// Called by the default `Residual::write_old`, which writes the state of an older version of the state machine
-    /// with the current type, without converting it.
+    /// Called by the default `Residual::write_old` to report that it writes a state in the current format, although an
+    /// older version's format was requested.
     #[doc(hidden)]
     fn on_unconverted_state(&mut self) {}
 }

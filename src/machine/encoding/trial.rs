@@ -1,9 +1,11 @@
 //! Marks a *trial*, in which a thread decodes a state only to check that it can be decoded.
 //!
 //! A checkpoint replaces the log entries before it, which are then deleted. If the checkpoint could not be decoded at
-//! the next start, the data would be lost. So it is read back once before the entries are deleted. A thread-local flag
-//! is set during this check. The collections of this crate then drop each element right after decoding it, so that a
-//! large state is not in memory twice.
+//! the next start, the data would be lost. So it is read back before the entries are deleted. A thread-local flag is
+//! set during this check. The maps in `shared` then drop each element right after decoding it, so that a large state is
+//! not in memory twice.
+//!
+//! Other code sets the flag too, for example to read only a summary of a checkpoint.
 
 #[cfg(feature = "std")]
 pub(crate) use flag::{is_active, run};

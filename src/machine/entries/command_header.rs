@@ -86,9 +86,9 @@ pub enum HeaderError {
 /// A command's decoded header, and the encoded arguments that follow it in the payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandView<'a> {
-    /// The session of the command; `None` at level `None`.
+    /// The command's session. Absent for a command sent with `Level::None`.
     pub session: Option<SessionId>,
-    /// The command's sequence number in its session, starting at 1. It is 0 at level `None`.
+    /// The command's sequence number in its session, starting at 1. It is 0 for a command without a session.
     pub sequence: SequenceNumber,
     /// The client will not ask again for the outputs of commands with a sequence number below this one.
     pub acknowledged_below: SequenceNumber,
@@ -163,7 +163,8 @@ impl CommandHeader {
         self
     }
 
-    /// Returns this header with the flag which indicates that the number of the last received event follows the header.
+    /// Returns this header with the flag `events received` set. The caller must append the number of the last received
+    /// event after the header.
     #[must_use]
     pub fn with_events_received(mut self) -> Self {
         self.flags = (self.flags.get() | EVENTS_RECEIVED).into();

@@ -35,7 +35,8 @@ pub enum Input<'a> {
     /// The first entry of a term. It postpones the expiry of sessions, because clients need time to find the new
     /// leader.
     NoOp,
-    /// A membership change, which has no effect on the state machine.
+    /// A membership change. Applying it does nothing. If the entry records a forced recovery, the caller reports that
+    /// separately, with `Host::on_recovered`.
     Configuration,
     /// A command for the state machine.
     Command(CommandView<'a>),
@@ -44,6 +45,9 @@ pub enum Input<'a> {
     /// Closes a session at its client's request.
     Close(SessionId),
     /// Expires the listed sessions, except those whose timeout has not elapsed when the entry is applied.
+    ///
+    /// Two special forms of the list begin with the id 0. They instead assign a session's owner (`Ownership`), or
+    /// revoke a session (`SessionNumber::revocation`).
     Expire(&'a [SessionNumber]),
     /// Records the keep-alives of idle sessions, which restarts their timeouts.
     Refresh(&'a [Refresh]),
@@ -55,21 +59,20 @@ pub enum Input<'a> {
     SkipCallback(Callback),
     /// Marks the index at which the state is saved as a checkpoint (a snapshot).
     Checkpoint,
-    /// Changes the group's limits, from this entry on.
+    /// Changes only the group's limits, from this entry on. `Raise` changes all settings.
     Settings(Limits),
-    /// Replaces all settings of the group from this entry on, including the rules (the cluster version) and the version
-    /// of the state machine.
+    /// Replaces all settings of the group from this entry on. It is named after its main use, which is to raise
+    /// (upgrade) the cluster version or the version of the state machine.
     Raise(Settings<'a>),
 }
 
 /// The reason why an entry cannot be decoded as an `Input`.
-///
-/// A leader of this version of Margay never appends an invalid entry. However, a valid command also results in `Kind`
-/// if the state machine may keep its entry in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InputError {
-    /// The entry's kind is invalid, or belongs to a newer version. This error is also returned for a command whose
-    /// entry the state machine may keep in the log. Decode such a command as a `KeepingEntry`.
+    /// The entry's kind is invalid, belongs to a newer version, or is 4.
+    ///
+    /// Kind 4 is valid, but is not decoded here. It is a command whose log entry the state machine may retain as part
+    /// of its state. Decode it as a `KeepingEntry`.
     #[error("entries of kind {0} are not known to this version")]
     Kind(u8),
     /// The entry is a command with an invalid header.

@@ -42,21 +42,21 @@ pub const PENDING_EVENT_BYTES_MAX: u64 = 1 << 20;
 /// Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
 pub const GROUP_EVENT_BYTES_MAX: u64 = 256 << 20;
 
-/// The maximum number of sessions that one entry ends because their pending events have overflowed. Any further
-/// sessions that overflow receive no events after the lost ones, and end at their next event, command or keep-alive.
-/// This applies only before cluster version `Rules::READERS`.
-/// Test: `sessions_that_overflow_together_end_over_several_entries`.
+/// The maximum number of sessions that one entry ends because they have too many pending events. This applies only
+/// before cluster version `Rules::READERS`.
+///
+/// If more sessions overflow, the others receive no events after the lost ones. Each of them ends at its next event,
+/// command or keep-alive. Test: `sessions_that_overflow_together_end_over_several_entries`.
 pub(crate) const OVERFLOWS_PER_ENTRY_MAX: usize = 64;
 
 /// The maximum number of timers in a group. Scheduling another one fails with `TimerError::TooMany`.
 /// Test: `a_million_timers_are_too_many`.
 pub const TIMERS_MAX: usize = 250_000;
 
-/// The maximum number of timers that fire at one entry. The remaining due timers fire at the following entries, which
-/// the leader appends immediately.
+/// The maximum number of timers that fire at one entry. The remaining due timers fire at the following entries.
 ///
-/// The number is small because the commands of other groups on the same thread wait for one such entry in each round
-/// trip. Test: `a_backlog_of_timers_keeps_its_order_through_a_checkpoint`.
+/// The number is small because other groups on the same thread have to wait while the timers of an entry fire. Test:
+/// `a_backlog_of_timers_keeps_its_order_through_a_checkpoint`.
 pub const TIMERS_PER_ENTRY_MAX: usize = 32;
 
 /// The maximum delay and period of a timer, in nanoseconds (100 years). Scheduling a longer one fails with
@@ -68,8 +68,8 @@ pub const TIMER_NS_MAX: u64 = 100 * 365 * 24 * 3_600 * 1_000_000_000;
 /// Test: `a_timer_that_sets_itself_waits_ten_milliseconds`.
 pub const TIMER_NS_MIN: u64 = 10_000_000;
 
-/// The default of `Limits::window`. It is a `u16` like the field of the command header that holds the distance between
-/// a command's sequence number and its acknowledgement.
+/// The default of `Limits::window`. It is a `u16` because a command's header has 16 bits for the distance to the oldest
+/// unacknowledged command.
 const SESSION_WINDOW: u16 = 1_024;
 /// The default of `Limits::sessions_max`.
 const SESSIONS_MAX: u32 = 200_000;
@@ -97,9 +97,12 @@ pub struct Limits {
     /// `a_command_that_lets_go_of_outputs_has_their_room`.
     pub session_cache_bytes_max: u64,
     /// The maximum total size of the cached outputs of all sessions, in bytes. If a command's output might not fit, the
-    /// leader refuses the command with `Overloaded`, without appending it. A command can also be refused when its entry
-    /// is applied, and its sequence number can then be used again.
-    /// Tests: `outputs_of_all_sessions_under_way_count_against_the_cache_of_the_group`,
+    /// leader refuses the command with `Overloaded`, without appending it. Sessions with many cached outputs, and
+    /// sessions of idempotency keys, are refused before the cache is full.
+    ///
+    /// A command can also be refused when its entry is applied. Its sequence number can then be used again.
+    /// Tests:
+    /// `outputs_of_all_sessions_under_way_count_against_the_cache_of_the_group`,
     /// `a_full_group_cache_refuses_and_leaves_the_number_free`.
     pub group_cache_bytes_max: u64,
     /// The maximum size of one output, in bytes, even if its operation declares a higher limit. A larger output is

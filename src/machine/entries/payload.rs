@@ -10,6 +10,8 @@
 //!  settings  only the limits (see `limits.rs`), or all settings (see `settings.rs`)
 //!  no-op, configuration, tick, checkpoint: this crate does not read their payloads
 //! ```
+//!
+//! An expire entry whose list begins with 0 has a special meaning: see `host/owning.rs` and `host/revoking.rs`.
 
 use margay_types::Overflow;
 use margay_types::{ClientId, Index, SequenceNumber, SessionId};
@@ -74,10 +76,10 @@ impl Open {
         Self { overflow, ..self }
     }
 
-    /// Returns the attempt number that opens the session of an idempotency key, given the fingerprint (a hash) of the
-    /// request.
+    /// Returns the attempt number for a request that has an idempotency key.
     ///
-    /// The number contains the upper 56 bits of the fingerprint. Its top eight bits are a marker, which makes it far
+    /// Each idempotency key gets a session of its own, and the attempt number then identifies the request. It contains
+    /// the upper 56 bits of `fingerprint`, a hash of the request. Its top eight bits are a marker, which makes it far
     /// larger than any number that a client reaches by counting its attempts.
     #[must_use]
     pub const fn keyed_attempt(fingerprint: u64) -> u64 {
@@ -103,7 +105,7 @@ impl Open {
         ClientId::new(self.client)
     }
 
-    /// Returns the number of this attempt of the client to open a session.
+    /// Returns the attempt number. A client numbers its attempts to open a session.
     #[must_use]
     pub fn attempt(&self) -> u64 {
         self.attempt.get()

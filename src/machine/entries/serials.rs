@@ -18,8 +18,8 @@ pub(crate) fn serial_base(era: u64) -> u64 {
     era.min(ERA_MAX) * ERA_SERIALS
 }
 
-/// Returns the serial number of the entry at `index`, in the same era as the serial number `near`. A group begins a new
-/// era, with a higher range of serial numbers, whenever its indexes may have gone back.
+/// Returns the serial number of the entry at `index`, in the same era (range of serial numbers) as the serial number
+/// `near`.
 #[must_use]
 pub const fn serial_at(near: u64, index: u64) -> u64 {
     (near - near % ERA_SERIALS).saturating_add(index % ERA_SERIALS)

@@ -1,11 +1,12 @@
-//! Encodes a group's settings: all values, other than the entries themselves, that affect the result of applying an
-//! entry.
+//! Encodes a group's settings, which are the parameters that affect the result of applying an entry.
 //!
-//! A binary has these values as constants, but another binary may have different ones, and all replicas must compute
-//! the same results. So each group stores its settings: in the record of its creation, in every entry that changes
-//! them, and in every checkpoint (snapshot). The *rules* are the cluster version, which is the version of Margay's own
-//! behaviour. Groups at `Rules::FIRST` were created without stored settings. They use the limits in their checkpoints,
-//! and the binary's constants for everything else.
+//! All replicas must compute the same results, but different binaries may have different constants. So each group
+//! stores its settings: in the record of its creation, in every entry that changes them, and in every checkpoint
+//! (snapshot).
+//!
+//! One setting is the *rules*, or cluster version: the version of Margay's own behaviour. Groups at `Rules::FIRST` were
+//! created without stored settings. They use the limits in their checkpoints, and the binary's constants for everything
+//! else.
 //!
 //! ```text
 //!  0        32          34                 36                    40
@@ -18,8 +19,8 @@
 //! operation ids:
 //!
 //! * The *era* selects the range of the group's serial numbers, such as versions and fencing tokens. A group begins in
-//!   a later era if an earlier keyspace had the same name. The record of its creation then has an extra element with
-//!   the id `ERA`, whose size field holds the era.
+//!   a later era if, for example, a deleted keyspace had the same name. The list then has an extra element with the id
+//!   `ERA`, whose size field holds the era.
 //! * The *shape* describes how the state machine's types are encoded. Since [`Rules::TRUST`], the list may end with an
 //!   element with the id `SHAPE`, whose size field holds the length of the shape. The bytes of the shape follow, padded
 //!   with zeros to a whole number of elements.
@@ -92,6 +93,7 @@ impl OutputLimit {
 struct SettingsHeader {
     limits: LimitsLayout,
     rules: U16,
+    /// The number of elements in the list of output limits.
     outputs: U16,
     machine_version: U32,
 }
@@ -210,6 +212,7 @@ impl<'a> Settings<'a> {
     }
 }
 
+/// Splits the list before its `SHAPE` element. The second part is empty if there is no such element.
 fn split_off_shape(outputs: &[OutputLimit]) -> (&[OutputLimit], &[OutputLimit]) {
     outputs.split_at(
         outputs

@@ -18,7 +18,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{OperationId, SessionId};
 
-/// The object-safe interface of a state machine. It is implemented for every type that implements `Operations`.
+/// The object-safe interface of a state machine. It is implemented for every type that implements `Operations`. Each
+/// method forwards to a method of `Machine` or `Operations`, and is documented there.
 pub(crate) trait AnyMachine: core::any::Any {
     fn apply(
         &mut self,

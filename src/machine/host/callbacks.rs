@@ -158,12 +158,12 @@ impl Host {
         effects.publications.queued = waiting;
     }
 
-    /// Returns whether the host itself ends a session with the policy `Overflow::EndSession` when the session's event
-    /// queue overflows.
+    /// Returns whether the host itself ends a session whose event queue overflows, if that session has the policy
+    /// `Overflow::EndSession`.
     ///
-    /// The host knows only the acknowledgements in the log, so it may drop events that the client has in fact received.
-    /// Since cluster version `Rules::READERS`, the decision is therefore left to the code that sees an actual gap in
-    /// the client's events.
+    /// Since cluster version `Rules::READERS`, it does not. The host knows only the acknowledgements in the log, so it
+    /// may drop events that the client has in fact received. The decision is left to the code that sees an actual gap
+    /// in the client's events.
     pub(crate) fn ends_overflowed_sessions(&self) -> bool {
         self.rules < Rules::READERS
     }

@@ -4,11 +4,11 @@
 //! Every replica writes the same bytes for this part at the same index. The *residual* follows: the part of the state
 //! that the machine serialises itself.
 //!
-//! The state may be large, so there are two steps. `Host::freeze` copies only counters and pointers.
-//! `FrozenHost::encode_to` can then run on another thread, and writes the bytes piece by piece.
+//! The state may be large, so there are two steps. `Host::freeze` takes a cheap copy, in which the large collections
+//! are copy-on-write. `FrozenHost::encode_to` can then run on another thread, and writes the bytes piece by piece.
 //!
-//! The group's *rules* (its cluster version) determine the format. So a node can go back to an older binary, which
-//! knows no newer format, until the rules are raised.
+//! The format depends on the group's *rules* (its cluster version), and not on the binary. So a node can go back to an
+//! older binary until the rules are raised.
 //!
 //! ```text
 //!  magic "MGCP" | format u16 | name of the machine
@@ -46,22 +46,27 @@ pub(super) const MAGIC: [u8; 4] = *b"MGCP";
 pub(super) const FORMAT_1: u16 = 1;
 /// Adds all settings, and omits the length of the residual, so that its size need not be known before it is written.
 pub(super) const FORMAT_2: u16 = 2;
-/// Adds events and timers.
+/// Adds events, timers and skipped callbacks.
 pub(super) const FORMAT_3: u16 = 3;
 /// Adds the time at which a new leader last extended the sessions, and the base of serial numbers.
 pub(super) const FORMAT_4: u16 = 4;
-/// Adds the set of kept entries. This format is written only once the machine has kept an entry. Until then, another
-/// replica may run a binary whose machine has no command that keeps entries, and both must write the same bytes.
+/// Adds the list of log entries that the machine keeps as part of its state. This format is not written before the
+/// machine has kept an entry. Until then, another replica may run a binary that cannot keep entries, and the two
+/// replicas must write the same bytes.
 pub(super) const FORMAT_5: u16 = 5;
 
 /// A copy of a host's state at one index, which can be encoded as a checkpoint (a snapshot) later and on another
 /// thread.
 pub struct FrozenHost {
     name: Arc<str>,
+    /// The group's settings at this index.
     in_force: StoredSettings,
     position: Position,
+    /// The effect chain, which is the running hash of the results of all entries.
     chain: [u8; 16],
+    /// Earlier values of the effect chain.
     history: VecDeque<(Index, [u8; 16])>,
+    /// The indexes of the skipped entries whose skip entry has not been applied yet.
     skipped: shared::Map<u64, ()>,
     sessions: SessionTable,
     /// The timers and skipped callbacks. `None` before `Rules::EVENTS`.
@@ -98,13 +103,16 @@ const _: () = {
 };
 
 impl Host {
-    /// Takes a copy of the current state for a checkpoint (a snapshot), in well under a millisecond.
+    /// Takes a copy of the current state for a checkpoint (a snapshot). This is quick if the state machine's `freeze`
+    /// is.
     ///
     /// # Errors
     /// Fails if the host has stopped, if an entry is only partly applied, or if the state machine panics.
     ///
-    /// A machine that keeps log entries as part of its state can cause two more errors. It may not have got all these
-    /// entries back yet after a restore, or it may have released such an entry in a read-only call.
+    /// For a machine that keeps log entries as part of its state, this also fails in two more cases:
+    ///
+    /// * The machine was restored, and has not been given all these entries again yet.
+    /// * The machine has released such an entry in a read-only call.
     pub fn freeze(&self) -> Result<FrozenHost, Stopped> {
         if let Some(stopped) = self.stopped() {
             return Err(stopped.clone());

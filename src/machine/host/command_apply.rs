@@ -192,8 +192,8 @@ impl Host {
     }
 
     /// Checks that the session's next command is within the window of unacknowledged commands, and that its largest
-    /// possible output fits into the caches. The leader makes the same check before it appends a command. Repeating it
-    /// here enforces the limits whatever a leader appends.
+    /// possible output fits into the caches. The leader makes a stricter check before it appends a command. This one
+    /// enforces the limits whatever a leader appends.
     fn admit(
         &self,
         slot: Slot,
@@ -219,7 +219,8 @@ impl Host {
     /// Returns whether the session has provably applied a different command under this sequence number. `digest` is the
     /// hash of the command in question.
     ///
-    /// Returns `false` for the session of an idempotency key, because its first output is the answer to any command.
+    /// Returns `false` for a session that represents an idempotency key (see `keyed_sessions.rs`). Such a session
+    /// answers any command with its first output.
     #[must_use]
     pub fn has_applied_another(
         &self,

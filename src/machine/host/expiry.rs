@@ -9,8 +9,8 @@ use crate::host::keep_alives::KeepAlives;
 use alloc::vec::Vec;
 use margay_types::{LogTime, SessionId};
 
-/// The longest interval between entries while a timer is set. A change of leader can lose the log time since the last
-/// entry, and this interval bounds that loss.
+/// While a timer is set, a tick entry is due at the latest this long after the previous entry. A change of leader can
+/// lose the log time since the last entry, and these ticks limit that loss.
 const TICK_PAUSE_NS_MAX: u64 = 60_000_000_000;
 
 impl Host {

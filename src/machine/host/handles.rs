@@ -1,9 +1,11 @@
 //! Tracks the handles by which a state machine keeps log entries. `keeping.rs` calls this code.
 //!
-//! A machine can leave part of its state in the log entries that produced it. Such a *kept entry* consists of one or
-//! more parts. The machine owns a handle for each part that it needs, and releases the part by dropping the handle. The
-//! *live set* lists the kept parts. After a restore from a checkpoint, each live entry is *reinstated*: it is passed to
-//! the machine again, which creates new handles.
+//! A machine can leave some of its state in the log entries that produced it. Such a *kept entry* consists of one or
+//! more numbered parts. The machine owns a handle for each part that it needs, and releases the part by dropping the
+//! handle.
+//!
+//! The *live set* lists the kept parts. After a restore from a checkpoint, each entry in the set is *reinstated*: it is
+//! passed to the machine again, which creates new handles.
 //!
 //! Invariant: between two entries, the live set contains exactly the parts for which the machine has a handle. While
 //! entries are being reinstated, this holds only for those before `KeptState::next`.
@@ -24,6 +26,7 @@ use margay_types::Index;
 /// The additional state of a `Host` whose state machine can keep entries.
 #[derive(Default)]
 pub(crate) struct KeptState {
+    /// The handles that were created and dropped since the live set was last updated.
     pub(super) changes: Rc<HandleChanges>,
     pub(super) live: LiveSet,
     /// The entry that is being applied, if the machine may keep it.
@@ -32,9 +35,11 @@ pub(crate) struct KeptState {
     pub(super) next: Option<LiveEntry>,
     /// The live parts of the entry that is being reinstated.
     pub(super) parts: Vec<u16>,
+    /// The total size of the entries that the machine has released.
     pub(super) released_bytes: u64,
     /// The read-only call, such as a query, in which the machine has wrongly dropped a handle.
     misuse: Cell<Option<&'static str>>,
+    /// The values of a discarded machine that have yet to be dropped.
     pub(super) leftovers: Vec<Leftover>,
 }
 

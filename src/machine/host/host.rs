@@ -16,10 +16,10 @@
 //!
 //! Invariants:
 //! * Entries are applied one by one, in index order, and log time never goes back.
-//! * The state depends only on the entries. Two hosts that applied the same entries are equal, even if one of them was
-//!   restored from a checkpoint (a snapshot) in between.
-//! * If the machine panics while an entry is applied, it is dropped. The host reports the panic and applies nothing
-//!   more.
+//! * Two hosts of a group that applied the same entries have the same replicated state, provided that the machine is
+//!   deterministic. This holds even if one of them was restored from a checkpoint (a snapshot) in between.
+//! * If the machine panics while an entry is applied, the machine is dropped. The host reports the panic and applies
+//!   nothing more.
 
 use crate::entries::input::Input;
 use crate::entries::limits::Limits;
@@ -61,6 +61,7 @@ pub struct Host {
     pub(crate) applied_index: Index,
     pub(crate) log_time: LogTime,
     pub(crate) term: Term,
+    /// The function through which the machine is called, so that its panics can be caught.
     pub(crate) guard: Guard,
     /// Tracks the log entries that the machine keeps as part of its state. `None` if the machine has no command that
     /// keeps its entry. This field is dropped before `machine`, so that dropping the machine releases no entries.
@@ -80,7 +81,8 @@ pub struct Host {
     pub(crate) pause: Option<Box<PausedCallback>>,
     /// The calls into the machine that have failed or are skipped. `None` until there is such a call.
     pub(crate) skips: Option<Box<Skips>>,
-    /// The base that [`Context::serial`](crate::Context::serial) adds to an index.
+    /// The base that [`Context::serial`](crate::Context::serial) adds to an index to get a serial number. It grows when
+    /// indexes may have gone back, for example after a restore from a backup.
     pub(crate) serial_base: u64,
     /// The index of the last entry that changed the rules or the machine's version, since this host was created.
     pub(crate) raised_at: Index,
@@ -88,9 +90,12 @@ pub struct Host {
     pub(crate) opens_at: u64,
     pub(crate) sessions: SessionTable,
     pub(crate) expiry: ExpiryQueue,
+    /// The indexes of the skipped entries whose skip entry has not been applied yet.
     pub(crate) skipped: shared::Map<u64, ()>,
+    /// The name under which the machine is registered.
     pub(crate) name: Arc<str>,
     pub(crate) options: Arc<[u8]>,
+    /// How this binary's types compare with those that the group has stored.
     pub(crate) type_state: TypeState,
 }
 

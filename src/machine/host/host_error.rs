@@ -22,9 +22,10 @@ pub enum HostError {
     /// The limits contradict each other. The caller should refuse to create the group.
     #[error("the limits contradict themselves")]
     Limits,
-    /// The group needs a version of the state machine that this binary lacks. Either the group uses that version, or
-    /// its state includes a log entry that was kept by that version and that this binary cannot restore. Run a binary
-    /// that has the version.
+    /// The group needs a version of the state machine that this binary lacks. Run a binary that has the version.
+    ///
+    /// Either the group uses that version now, or the machine retains a log entry from that version as part of its
+    /// state, and this binary cannot restore the entry.
     #[error("{}", lacking_version(*checkpoint, *binary))]
     Version {
         /// The version of the state machine that the group needs.
@@ -41,8 +42,8 @@ pub enum HostError {
     /// The checkpoint is damaged, or of a newer format.
     #[error("the checkpoint is damaged, or of a newer format")]
     Checkpoint,
-    /// The state machine panicked while it was being created, or its types would misread the stored data. Run another
-    /// binary.
+    /// The state machine panicked while it was being created or restored. This variant is also used, without any panic,
+    /// if the machine's types would misread the stored data. Run another binary.
     #[error("{}{message}", cause_of(message))]
     Panicked {
         /// The message of the panic, or a description of how the types differ.

@@ -5,8 +5,9 @@
 //! session is left out of the entry if one of its commands has been applied in the meantime and carried the same
 //! information.
 //!
-//! A new leader starts with no keep-alives, and the first entry of its term extends each session only by a limited
-//! time. So the first keep-alive of such a session is logged immediately.
+//! A new leader does not know the keep-alives that its predecessor had not logged. So the first entry of a term
+//! postpones the expiry of all sessions, but only by a limited time. If a session relies on that extension, its
+//! keep-alive is due immediately.
 //!
 //! All times are in log time, which is the group's replicated clock.
 
@@ -54,8 +55,8 @@ impl KeepAlives {
         self.record(host, refresh, now, session.timeout_ns);
     }
 
-    /// Records that the client of `session` has sent another kind of request that is not logged, and counts it as a
-    /// keep-alive. Returns whether this added the session to the next refresh entry.
+    /// Counts another kind of request, which leaves no entry in the log, as a keep-alive of `session`. Returns whether
+    /// this added the session to the next refresh entry.
     pub fn on_heard(&mut self, host: &Host, session: SessionId, now: LogTime) -> bool {
         if let Some(last) = self.waiting.get_mut(&session) {
             last.at = now;
@@ -69,11 +70,13 @@ impl KeepAlives {
         true
     }
 
-    /// Records that the client of `session` has received all events up to the number `received`. Returns whether this
-    /// makes the refresh entry due immediately.
+    /// Records that the client of `session` has received all events up to the number `received`. Returns whether the
+    /// acknowledgement is urgent, which makes the refresh entry due immediately.
     ///
-    /// Replicas store events until their receipt is logged. So the entry is due immediately if it would acknowledge a
-    /// quarter of the events that a session may store, or if the stored events have reached a quarter of a size limit.
+    /// Replicas store events until their receipt is logged. So the acknowledgement is urgent in two cases:
+    ///
+    /// * It covers at least a quarter of the events that a session may store.
+    /// * The stored events of the session, or of the group, have reached a quarter of their size limit.
     pub fn on_received(
         &mut self,
         host: &Host,

@@ -125,7 +125,7 @@ impl Host {
     }
 
     /// Checks that the machine's state may be read. Fails if entries remain to be reinstated, or if the machine has
-    /// dropped a handle in a read-only call. `context` names the most recent such call, for the error message.
+    /// dropped a handle in a read-only call. `context` names the last read-only call, for the error message.
     pub(crate) fn check_readable(&self, context: &'static str) -> Result<(), Stopped> {
         let Some(kept_state) = &self.kept_state else {
             return Ok(());

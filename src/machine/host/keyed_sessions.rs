@@ -18,8 +18,8 @@ use crate::results::code::Code;
 use crate::sessions::session_table::OpenResult;
 use margay_types::{ClientId, Rules, SessionId};
 
-/// Idempotency keys get sessions and cache space only while the group's usage is below its limits divided by this
-/// number. Their sessions stay open for minutes, and would otherwise crowd out the sessions that hold locks.
+/// The group's limits on sessions and on cached outputs are divided by this number for requests with an idempotency
+/// key. Their sessions stay open for minutes, and would otherwise crowd out ordinary sessions, which may hold locks.
 /// Test: `keys_leave_half_of_the_sessions_and_of_the_cache_to_others`.
 const KEYED_LIMIT_DIVISOR: u32 = 2;
 

@@ -24,8 +24,9 @@ pub struct Outline {
     pub machine: String,
     /// The version of the state machine that the group uses.
     pub version: u32,
-    /// The oldest version of the state machine that a binary must support to restore the checkpoint. It is below
-    /// `version` if the machine still keeps a log entry that an older version applied.
+    /// The oldest version of the state machine that a binary must support to restore the checkpoint. A machine can
+    /// retain log entries as part of its state. If an older version applied such an entry, this value is below
+    /// `version`.
     pub version_oldest: u32,
     /// The state machine's encoded options.
     pub options: Vec<u8>,

@@ -16,7 +16,8 @@ use margay_types::{OperationId, SessionId};
 pub(crate) enum CallbackCause {
     Command(OperationId),
     Session(SessionId, SessionChange),
-    /// A timer has fired. The number counts the timer's deadlines that have passed since it last fired.
+    /// A timer has fired. The number is how many of its deadlines have passed, which can exceed 1 for a repeating
+    /// timer.
     Timer(TimerKey, u64),
 }
 

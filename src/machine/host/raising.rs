@@ -176,8 +176,8 @@ impl Host {
     /// Applies a settings entry. If the machine's version or options change, the machine is converted, starting from
     /// its current state.
     ///
-    /// The entry can also open a group that was restored from a backup. Its settings then name a later era (range of
-    /// serial numbers), and all sessions end.
+    /// A group that was restored from a backup begins to serve clients at such an entry (see `restoring.rs`). The
+    /// settings then name a higher range of serial numbers, and all sessions end.
     pub(crate) fn apply_raise(
         &mut self,
         entry: Entry,
@@ -245,9 +245,9 @@ impl Host {
     /// Returns whether the command belongs to a later version of the machine than the group uses. Other replicas may
     /// not know such a command.
     ///
-    /// The group's settings list its commands, so a command that is missing there is from a later version. That check
-    /// is not enough: a group at `Rules::FIRST` has no list, and a list that this binary wrote may include its newest
-    /// commands. So the version that the command declares in `SINCE` is checked too.
+    /// There are two signs of that: the command is missing from the list in the group's settings, or it declares a
+    /// later version in `SINCE`. The list alone is not enough. A group at `Rules::FIRST` has none, and a list that this
+    /// binary wrote may include its newest commands.
     pub(crate) fn is_from_later_version(&self, operation: OperationId) -> bool {
         let is_listed = |outputs: &[OutputLimit]| {
             outputs

@@ -30,7 +30,7 @@ use margay_types::{
 /// The header fields of a command that has passed validation, and may be appended to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckedCommand {
-    /// The session of the command; `None` at level `None`.
+    /// The command's session. Absent for a command sent with `Level::None`, which needs no session.
     pub session: Option<SessionId>,
     /// The sequence number of the command.
     pub sequence: SequenceNumber,
@@ -80,12 +80,12 @@ pub enum QueryError {
     Stopped(#[from] Stopped),
 }
 
-/// A copy of the values of a session that a leader needs.
+/// A summary of a session's state, copied out of the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionView {
     /// The client that opened the session.
     pub client: ClientId,
-    /// The number of the client's attempt that opened the session.
+    /// A client numbers its attempts to open a session. This is the number of the attempt that succeeded.
     pub attempt: u64,
     /// The highest sequence number that was applied.
     pub applied: SequenceNumber,
@@ -308,8 +308,8 @@ impl Host {
             .map(|slot| self.view(self.sessions.at(slot)))
     }
 
-    /// Returns an open session's policy for lost events. Since [`Rules::READERS`], the host only stores the policy, and
-    /// does not end the session itself.
+    /// Returns an open session's choice of whether to end or to go on when its unacknowledged events are dropped. Since
+    /// [`Rules::READERS`], the host only stores this choice, and the caller must enforce it.
     #[must_use]
     pub fn overflow(&self, id: SessionId) -> Option<Overflow> {
         let slot = self.sessions.find(id)?;
@@ -410,8 +410,8 @@ impl Host {
         u64::from(self.machine_type.event_wait_ms_max) * 1_000_000
     }
 
-    /// Returns the total size, in bytes, of the session's cached outputs that would remain if its client acknowledged
-    /// those below `acknowledged_below`.
+    /// Returns the total size, in bytes, of the cached outputs that the session would still have after its client has
+    /// acknowledged those below `acknowledged_below`. This has nothing to do with kept log entries.
     #[must_use]
     pub fn kept_bytes(&self, session: SessionId, acknowledged_below: SequenceNumber) -> u64 {
         let slot = self.sessions.find(session);
@@ -420,8 +420,8 @@ impl Host {
         })
     }
 
-    /// Returns the total size of the cached outputs of all sessions, in bytes. A leader admits commands as long as this
-    /// size, plus the possible outputs of the commands in flight, stays within the limit.
+    /// Returns the total size of the cached outputs of all sessions, in bytes. A leader refuses commands when this size
+    /// nears `Limits::group_cache_bytes_max`.
     #[must_use]
     pub fn cached_bytes(&self) -> u64 {
         self.sessions.cached_bytes()
@@ -505,8 +505,8 @@ impl Host {
                 live.write(&mut residual);
             }
             digest.bytes(&residual);
-            // If the machine has just released a kept log entry, which a read must not do, this records the mistake.
-            // The next entry then stops the host.
+            // A machine can retain log entries as part of its state, and must not release one in `freeze` or `digest`.
+            // This call remembers such a release, so that the host stops at the next entry.
             let _ = self.check_readable("`freeze` or `digest`");
         }
         digest.finish()

@@ -1,11 +1,14 @@
 //! Maps names to the state machines that are compiled into a binary.
 //!
-//! A group stores only the name of its machine. The registry holds a table of function pointers for each name, through
-//! which a machine can be created, restored and validated without knowing its type.
+//! A group refers to its machine by name. The registry holds a table of function pointers for each name, through which
+//! a machine can be created, restored and validated without knowing its type.
 //!
-//! The registry also computes the *settings* that a group stores. They include the *rules* (the cluster version), the
-//! machine's version and options, the maximum output size of each command, and optionally the *shape*, which describes
-//! how the machine's types are encoded.
+//! The registry also computes the *settings* that a group stores. They include:
+//!
+//! * the *rules*, which are the cluster version;
+//! * the machine's version and options;
+//! * the maximum output size of each command;
+//! * optionally the *shape*, which describes how the machine's types are encoded.
 
 use crate::encoding::pieces::{DecodeError, Stream};
 use crate::entries::limits::Limits;
@@ -40,8 +43,8 @@ type AlterVerdict = Result<(), &'static str>;
 
 type InspectFn = fn(Guard) -> Types;
 
-/// The maximum size of a new keyspace's settings that the metadata group accepts. If the shape would exceed it, the
-/// shape is left out, and the keyspace's groups get it later through a log entry.
+/// The maximum size of the settings that a new keyspace can be created with. If the shape would make the settings
+/// larger, it is left out. The keyspace's groups then get it later, through a log entry.
 const FIRST_SETTINGS_BYTES_MAX: usize = 64 << 10;
 
 /// The constants and functions of one type of state machine. All hosts that run this type share one instance.
@@ -51,6 +54,7 @@ pub(crate) struct MachineType {
     version_oldest: u32,
     versions_without_commands: &'static [u32],
     pub(crate) event_wait_ms_max: u32,
+    /// Whether the machine accepts commands without a session.
     pub(crate) takes_loose_commands: bool,
     pub(crate) commands_for_readers: &'static [u16],
     /// Creates a machine from a version and the options that this version encoded.
@@ -66,12 +70,16 @@ pub(crate) struct MachineType {
     pub(crate) full_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
     /// Checks whether the options of the given version may change from the first encoded value to the second.
     pub(crate) may_alter: fn(u32, &[u8], &[u8]) -> AlterVerdict,
+    /// Checks that a command decodes, and returns the maximum size of its output.
     pub(crate) check: fn(OperationId, &[u8]) -> Result<usize, Unfit>,
     pub(crate) output_bytes_max: fn(OperationId) -> Option<usize>,
+    /// Returns the first version of the machine that has a command.
     pub(crate) since: fn(OperationId) -> u32,
     pub(crate) grows_state: fn(OperationId) -> bool,
     pub(crate) has_kept_commands: bool,
+    /// Returns whether the machine may retain a command's log entry as part of its state.
     pub(crate) keeps: fn(OperationId) -> bool,
+    /// Returns the id and the maximum output size of each command.
     pub(crate) outputs: fn() -> Vec<(OperationId, usize)>,
 }
 
@@ -240,6 +248,7 @@ pub struct Registry {
     uninspected: Vec<(&'static str, InspectFn)>,
     inspected: Vec<(&'static str, Arc<Types>)>,
     pub(crate) guard: Guard,
+    /// The limits that new groups get.
     limits: Limits,
 }
 
@@ -300,7 +309,7 @@ impl Registry {
         self
     }
 
-    /// Registers the state machine `M` under `name`, and has [`Self::inspect`] check its types.
+    /// Registers the state machine `M` under `name`. A later call of [`Self::inspect`] checks its types.
     ///
     /// # Panics
     /// Panics if the name is already taken, except by `machine_by_default`.
@@ -386,10 +395,10 @@ impl Registry {
     }
 
     /// Returns the encoded settings for a new group of the named machine, with the given rules (cluster version) and
-    /// machine version. Default options are written out.
+    /// machine version. The settings contain all options explicitly, including those with default values.
     ///
-    /// Returns `None` if the machine does not accept the options, or if none are given and the requested older version
-    /// could not read the defaults.
+    /// Returns `None` if the machine does not accept the options. Also returns `None` if no options are given, and the
+    /// requested version is an older one that cannot read the defaults.
     ///
     /// # Errors
     /// Fails if this binary has no such machine.

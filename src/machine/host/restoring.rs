@@ -24,9 +24,9 @@ use alloc::vec::Vec;
 use margay_types::{ClientId, Index, LogTime, Rules, Term};
 
 impl Host {
-    /// The number of eras (ranges of serial numbers) by which a restored group starts below the era in which it opens
-    /// to clients. Each forced recovery after the loss of a quorum advances the era by one, and must not open the
-    /// group.
+    /// A group that is restored from a backup starts this many eras (ranges of serial numbers) below the era in which
+    /// it opens to clients. The gap is needed because a forced recovery after the loss of a quorum also advances the
+    /// era by one, and must not open the group.
     pub const CLOSED_ERAS: u32 = 4;
 
     /// Creates a host around a state machine that was built outside of any log, for example from another system's data.

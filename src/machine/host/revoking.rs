@@ -1,10 +1,10 @@
 //! Revokes a session, which is how an operator ends it. The client is cut off immediately, but the state machine sees
 //! the end only one session timeout later.
 //!
-//! The delay protects locks. A client relies on its locks for less than one timeout after it sent a request that
-//! confirmed its session. All such requests were sent before the revocation got its timestamp, and no later request is
-//! confirmed. So even a client that never learns of the revocation has stopped relying on its locks before the machine
-//! gives them to another client. The client cannot shorten the delay: closing or reopening the session has no effect.
+//! The delay protects locks. A client trusts its locks for less than one timeout, counted from when it sent its last
+//! request that the group confirmed. No request that is sent after the revocation's timestamp is confirmed. So even a
+//! client that never learns of the revocation has stopped trusting its locks before the machine gives them to another
+//! client. The client cannot shorten the delay: closing or reopening the session has no effect.
 //!
 //! ```text
 //!   open ── revocation ──> revoked ── one timeout, then an ordinary expiry ──> ended

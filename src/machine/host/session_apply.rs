@@ -1,10 +1,13 @@
 //! Applies the entries that open, close, expire and refresh client sessions. A refresh entry records keep-alives.
 //!
-//! The state machine is notified of the start and end of each session, at the entry that causes it. When a new session
-//! replaces an older one of the same client, the machine is notified of the end first.
+//! The state machine is notified of the start and end of a session at the entry that causes it, unless an operator has
+//! skipped that entry or call. When a new session replaces an older one of the same client, the machine is notified of
+//! the end first.
 //!
-//! Groups at the first cluster version (`Rules::FIRST`) differ in two ways. The new session is already listed when the
-//! machine is notified of the old one's end, and a repeated open entry does not restart the session's timeout.
+//! At the first cluster version (`Rules::FIRST`), opening a session differs in two ways:
+//!
+//! * The new session is already listed when the machine is notified of the old one's end.
+//! * A repeated open entry does not restart the session's timeout.
 //!
 //! Timeouts are measured in *log time*, the replicated clock that advances with the timestamps of the entries.
 
@@ -26,9 +29,9 @@ impl Host {
     /// Applies the first entry of a term, which postpones the expiry of sessions so that clients can find the new
     /// leader. Since `Rules::READERS`, this extension is limited (see `floors.rs`).
     ///
-    /// The entry normally has the same log time as the previous one. It has a later time if its leader knew of later
-    /// entries that have since been overwritten. No real time has passed in such a jump, so the jump must not bring an
-    /// expiry nearer, and all sessions get a full timeout.
+    /// The exception is a jump in log time. The entry normally has the same time as the previous one. Its time is later
+    /// if the leader knew of later entries that have since been overwritten. Such a jump must not bring an expiry
+    /// nearer, so all sessions then get a full timeout.
     pub(crate) fn apply_new_term(&mut self, entry: Entry) -> Code {
         let floors = self.sessions.floors_mut();
         match self.rules < Rules::READERS || entry.time > self.log_time {
@@ -38,12 +41,13 @@ impl Host {
         Code::Output
     }
 
-    /// Called after a configuration entry was applied, with the number of forced recoveries that the entry adds. In a
-    /// forced recovery, an operator lets the group continue without its quorum, so keep-alives and commands may have
-    /// been lost.
+    /// Must be called after a configuration entry was applied, with the number of forced recoveries that the entry
+    /// adds. In a forced recovery, an operator lets the group continue without its quorum, so keep-alives and commands
+    /// may have been lost.
     ///
     /// All sessions therefore get a full timeout, in which their clients can find out that they are cut off. Serial
-    /// numbers continue in a higher range, above all those that were lost. Does nothing before `Rules::READERS`.
+    /// numbers (versions and fencing tokens) continue in a higher range, so that the lost ones are not issued again.
+    /// Does nothing before `Rules::READERS`.
     pub fn on_recovered(&mut self, recoveries: usize) {
         if recoveries > 0 && self.rules >= Rules::READERS {
             self.sessions.floors_mut().refresh_all(self.log_time);

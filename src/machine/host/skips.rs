@@ -18,7 +18,7 @@ pub(crate) struct Skips {
     /// The callbacks that must be omitted when the host reaches them, because a committed skip entry names them. They
     /// are not part of the replicated state.
     pub(crate) announced: BTreeSet<Callback>,
-    /// The callbacks that were omitted. They are part of the replicated state, so that a repeated skip entry is
+    /// The callbacks that have been skipped. They are part of the replicated state, so that a repeated skip entry is
     /// harmless.
     pub(crate) skipped: BTreeSet<Callback>,
     /// The callback that has stopped this host.

@@ -29,14 +29,14 @@ impl Stopped {
     /// The message of a host that was created by [`Host::being_built`](crate::Host::being_built).
     pub const BEING_BUILT: &str = "its machine is being built from its checkpoint";
 
-    /// Returns whether the node is still reading this replica's checkpoint after a start.
+    /// Returns whether the node is still reading this replica's checkpoint, for example after a restart.
     #[must_use]
     pub fn is_being_built(&self) -> bool {
         self.reason == StopReason::Refused && self.message == Self::BEING_BUILT
     }
 
-    /// Returns whether the stop is temporary, because the state is still being received or read. If nothing goes wrong,
-    /// the replica gets a state machine without intervention.
+    /// Returns whether the stop is temporary ("passing"), because the state is still being received or read. If nothing
+    /// goes wrong, the replica gets a state machine without intervention.
     #[must_use]
     pub fn is_passing(&self) -> bool {
         self.awaits_state() || self.is_being_built()
@@ -62,11 +62,12 @@ impl Stopped {
 /// distinguish the cause, give [`Host`](crate::Host) a method that returns a `non_exhaustive` type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StopReason {
-    /// The state machine panicked. An operator can skip the call that panicked.
+    /// The state machine panicked. If that happened in a command, a timer or `on_session`, an operator can skip the
+    /// call.
     #[error("the machine panicked")]
     Panicked,
-    /// This binary does not know the entry's command, or cannot decode the entry. The leader that appended it ran a
-    /// different binary.
+    /// This binary does not know the entry's command, or cannot decode the entry. Usually the leader that appended the
+    /// entry ran a different binary.
     #[error("the machine has no such command")]
     Unfit,
     /// The entry skips an earlier entry or callback that this host has already applied. The host must be restored from
@@ -77,14 +78,15 @@ pub enum StopReason {
     /// Placeholders for a state that is not in memory also use this reason.
     #[error("this binary cannot run the group")]
     Refused,
-    /// No valid checkpoint can be taken. The state cannot be serialised or read back, or the machine's handles of the
-    /// log entries that it keeps do not match the recorded set.
+    /// The state cannot be saved in a checkpoint. Either it cannot be serialised or read back, or the machine has
+    /// misused its `Kept` handles, with which it retains log entries as part of its state.
     #[error("the machine's state cannot be kept")]
     Unkept,
-    /// The majority of the replicas computed different results from the same entries.
+    /// The replicas computed different results from the same entries. Either this replica differs from the majority, or
+    /// no result has a majority.
     #[error("the machine does not do what it does elsewhere")]
     Diverged,
-    /// The next entry is committed, but cannot be read from the disk.
+    /// The next committed entry, or other stored data such as the checkpoint, cannot be read from the disk.
     #[error("a committed entry cannot be read")]
     Unreadable,
     /// The log time (the group's replicated clock) or the term decreases within the committed log. No leader writes

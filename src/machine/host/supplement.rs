@@ -38,7 +38,8 @@ const REVOKED: u64 = 1 << 32;
 /// The flag for a session that is owned by a principal (an authenticated identity).
 const OWNED: u64 = 1 << 33;
 
-/// The events that were written or read so far, by index and ordinal.
+/// The events that were written or read so far, by index and ordinal. Only the first occurrence of an event has its
+/// payload.
 #[derive(Default)]
 pub(super) struct KnownEvents {
     written: BTreeSet<(Index, u64)>,
@@ -93,7 +94,8 @@ impl KnownEvents {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(vacant) => {
                     let (time, payload) = (LogTime::new(bytes.u64()?), bytes.bytes()?);
-                    // A trial only checks that the checkpoint can be decoded, so it does not keep the payload.
+                    // A trial (see `trial.rs`) only checks that the checkpoint can be decoded, so the payload is
+                    // discarded.
                     let kept = if trial::is_active() {
                         &payload[..0]
                     } else {

@@ -8,10 +8,12 @@
 //!   bytes ── ThawedHost::read, on any thread ──> ThawedHost ── restore, on the thread of the group ──> Host
 //! ```
 //!
-//! The *residual* is the last part of a checkpoint, which the machine serialises itself. A machine can also keep log
-//! entries as part of its state. The checkpoint only lists those, in the *live set*, and the machine gets them back
-//! after the restore (see `keeping.rs`). A *trial* decodes a checkpoint only to check that this is possible, and
-//! discards the values.
+//! Terms:
+//!
+//! * The *residual* is the last part of a checkpoint, which the machine serialises itself.
+//! * The *live set* lists the log entries that the machine keeps as part of its state. A checkpoint contains only this
+//!   list, and the machine is given the entries after the restore (see `keeping.rs`).
+//! * A *trial* decodes a checkpoint only to check that this is possible, and discards the values.
 
 use crate::encoding::pieces::{DecodeError, Stream};
 use crate::encoding::trial;
@@ -43,6 +45,7 @@ use zerocopy::FromBytes;
 /// A decoded checkpoint, which can be sent to the group's thread and turned into a `Host` there.
 pub struct ThawedHost {
     name: Arc<str>,
+    /// The group's settings at the checkpoint.
     in_force: StoredSettings,
     rules: Rules,
     parts: CheckpointParts,
@@ -242,12 +245,16 @@ impl StoredSettings {
 pub(super) struct CheckpointParts {
     pub(super) position: Position,
     pub(super) live: LiveSet,
+    /// The running hash of the results of all entries.
     chain: [u8; 16],
+    /// Earlier values of `chain`.
     history: VecDeque<(Index, [u8; 16])>,
+    /// The indexes of the skipped entries whose skip entry has not been applied yet.
     skipped: shared::Map<u64, ()>,
     /// The session table. In a trial it contains no open sessions, which are only counted.
     sessions: SessionTable,
     pub(super) session_count: usize,
+    /// The timers, and the calls into the machine that an operator has skipped.
     supplement: Supplement,
     pub(super) serial_base: u64,
 }

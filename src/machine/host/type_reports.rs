@@ -19,15 +19,15 @@ impl Host {
         self.type_state.own().map_or(&[], |it| it.flaws())
     }
 
-    /// Returns descriptions of the additions, such as commands or enum variants, that this binary's types have over
-    /// those that the group has stored. The group does not accept commands that use them yet.
+    /// Describes each command, enum variant or other addition that this binary has, but the group's stored types lack.
+    /// The group does not accept commands that use these additions yet.
     #[must_use]
     pub fn additions(&self) -> &[String] {
         self.type_state.additions()
     }
 
-    /// Returns whether the group could store the description of this binary's types, but has stored a different one or
-    /// none.
+    /// Returns whether the group's stored description of the types is missing or differs from this binary's, and could
+    /// be replaced by this binary's.
     #[must_use]
     pub fn has_older_types(&self) -> bool {
         self.rules >= Rules::TRUST && self.type_state.newer_shape(self.version).is_some()

@@ -20,11 +20,13 @@ use alloc::vec::Vec;
 #[derive(Debug)]
 pub struct Types {
     shape: Shape,
+    /// The encoding of `shape`.
     pub(super) bytes: Arc<[u8]>,
     flaws: Vec<Flaw>,
-    /// The hash maps and sets outside of outputs and events. They do not count as `flaws`, and at most make
-    /// `testing::check` fail.
+    /// The hash maps and sets that occur outside of outputs and events. Their unstable order does not count as a flaw.
+    /// `unordered_states` reports those that are in the state.
     hints: Vec<Flaw>,
+    /// For each command and query, the checks that its bytes need before they are decoded.
     pub(super) gates: Vec<Gate>,
     pub(super) version: u32,
     /// The first version of the machine that writes its state with the current type.

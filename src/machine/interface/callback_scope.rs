@@ -50,9 +50,12 @@ pub enum TimerError {
 /// Everything outside the state machine that one callback may read or change.
 pub(crate) struct CallbackScope<'a> {
     pub(crate) index: Index,
+    /// The base that `Context::serial` adds to the index.
     pub(crate) serial_base: u64,
     pub(crate) time: LogTime,
+    /// The cluster version that the group uses.
     pub(crate) rules: Rules,
+    /// The version of the state machine that the group uses.
     pub(crate) version: u32,
     /// The position of this callback among the callbacks of its log entry, counted from 1.
     pub(crate) callback: u64,
@@ -62,8 +65,7 @@ pub(crate) struct CallbackScope<'a> {
     pub(crate) may_pause: bool,
     /// The count of random numbers that this callback has drawn.
     pub(crate) random_count: u64,
-    /// The effect chain (the running hash of the results of all entries) before this entry. It differs from group to
-    /// group, and seeds the random numbers.
+    /// The running hash of the results of all earlier entries, which seeds the random numbers.
     pub(crate) chain: &'a [u8; 16],
     pub(crate) sessions: &'a SessionTable,
     /// The group's timers. `None` until the first timer is set.

@@ -157,9 +157,10 @@ impl<'a, M> Context<'a, M> {
     }
 
     /// Sets a timer, replacing any timer with the same key. `on_timer` is called with `key` when `after` has passed in
-    /// log time, and then once in every period `repeat`, if that is given.
+    /// log time. If `repeat` is given, the timer then fires again with that period.
     ///
-    /// A period below 10 ms is raised to 10 ms. So is a shorter delay, if the timer is set from `on_timer`.
+    /// The minimum period is 10 ms, and a shorter one is raised to that. The same minimum applies to `after` if the
+    /// timer is set from `on_timer`.
     ///
     /// # Errors
     /// See [`TimerError`].
@@ -188,12 +189,12 @@ impl<'a, M> Context<'a, M> {
     /// true, save your progress in the machine and return at once, with any output. The same command or timer is then
     /// called again, for the same entry.
     ///
-    /// Until a call returns without pausing, the group applies no other entry, answers nothing and takes no checkpoint,
-    /// and its log time stands still. So the saved progress need not be part of the residual (the state that goes into
-    /// a checkpoint). Each of the calls draws the same random numbers.
+    /// Until a call returns without pausing, the group applies no other entry, answers no query and takes no
+    /// checkpoint, and its log time stands still. So the saved progress need not go into checkpoints. Each of the calls
+    /// draws the same random numbers.
     ///
-    /// `on_session` cannot pause, and neither can a machine with kept commands (see `ApplyKept`). In these cases the
-    /// method returns false, and the callback must continue its work.
+    /// `on_session` cannot pause, and neither can a machine that has an `ApplyKept` command. In these cases the method
+    /// returns false, and the callback must continue its work.
     #[must_use]
     pub fn pause(&mut self) -> bool {
         self.scope.effects.is_paused = self.scope.may_pause;

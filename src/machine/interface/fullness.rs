@@ -20,8 +20,8 @@ use margay_types::OperationId;
 pub struct Fullness {
     /// The size of the state, as the machine counts it.
     pub state_bytes: u64,
-    /// The fraction in use of the limit that is closest to being reached. At 1, the machine refuses to grow. `None` if
-    /// the machine has no limit.
+    /// How full the state is, as a fraction of the limit that it is closest to. 1 means that the limit is reached.
+    /// `None` if the machine has no limit.
     pub ratio: Option<f64>,
     /// The memory that the machine's timers may need at once. Unlike a command, a timer cannot be refused, so the node
     /// keeps this amount free.
@@ -71,8 +71,8 @@ pub struct Shortage {
     /// The approximate size of the largest residual (the state that a machine writes into a checkpoint) that still
     /// fits. With a larger residual, no checkpoint could be taken to free space.
     pub residual_bytes_max: u64,
-    /// Whether memory is so low that even a deletion must not allocate any, provided that the machine can free memory
-    /// in another way.
+    /// Whether memory is critically low. The machine should then refuse even a deletion that allocates memory, unless
+    /// it has no other way to free memory.
     pub is_memory_tight: bool,
 }
 

@@ -19,8 +19,10 @@ pub(crate) type VetFn = fn(&[u8], &Gate, &[(String, usize)]) -> bool;
 /// Records which checks the type of one operation (a command or a query) needs before its bytes are decoded.
 #[derive(Debug)]
 pub struct Gate {
+    /// The operation that this gate is for.
     pub(crate) role: Role,
     pub(crate) vet: VetFn,
+    /// Whether the type is recursive, or could not be inspected completely.
     pub(crate) may_recurse: bool,
     pub(crate) is_flawed: bool,
 }
@@ -32,9 +34,12 @@ impl Gate {
     }
 }
 
-/// Returns whether the bytes of an operation pass the checks of its gate. The value must not be nested too deeply. If
-/// its type is flawed, the value must encode back to the bytes that the client sent. It must also contain none of
-/// `new_variants`, which lists each extended enum by its name and the index of its first new variant.
+/// Returns whether the bytes of an operation pass the checks that `gate` requires:
+///
+/// * The value is not nested too deeply.
+/// * If its type is flawed, the value encodes back to the bytes that the client sent.
+/// * The value contains no new enum variant. Each element of `new_variants` is the name of an enum and the index of its
+///   first new variant.
 pub fn vet<'a, T: Encode + Decode<'a>>(
     bytes: &'a [u8],
     gate: &Gate,

@@ -35,6 +35,7 @@ pub struct Inspector<'a> {
     /// The next free link of the arena, which stores the bytes that decoded samples borrow.
     arena: &'a Arena,
     sampler: Sampler,
+    /// The role of each inspected type, with the index of its node in the shape if it has one.
     roots: Vec<(Role, Option<usize>)>,
     flaws: Vec<Flaw>,
     gates: Vec<Gate>,
@@ -190,9 +191,11 @@ impl<'a> Inspector<'a> {
         self.diagnose_round_trip(&trace, is_read && first == second, type_name::<T>());
     }
 
-    /// Compares the variants and fields with which the last sample was built with those that it wrote. Records the
-    /// names of the variants that match. If the sample did not survive the round trip and no known flaw explains that,
-    /// records the likely cause as a flaw.
+    /// Explains why the last sample did not survive encoding and decoding, if it did not. Compares the enum variants
+    /// and fields that the sample was built with to those that it wrote, and records the likely cause as a flaw, unless
+    /// a flaw is already known.
+    ///
+    /// In any case, also records the names of the variants that match.
     fn diagnose_round_trip(&mut self, trace: &Trace, is_read_back: bool, root: &'static str) {
         let sampler = &mut self.sampler;
         let agreeing = sampler
@@ -245,6 +248,7 @@ impl<'a> Inspector<'a> {
 #[derive(Default)]
 struct OldState {
     bytes: Vec<u8>,
+    /// Whether the state was written in the current format, because `write_old` has its default implementation.
     has_present_type: bool,
 }
 

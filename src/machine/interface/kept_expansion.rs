@@ -99,8 +99,8 @@ pub fn raise<M: Machine>(
     machine
 }
 
-/// Gives a machine new options. A machine without kept commands is recreated by `recreate`, and any other gets
-/// `on_alter`.
+/// Gives a machine new options. A machine without kept commands is recreated by `recreate`. A machine with kept
+/// commands gets a call of `on_alter` instead.
 pub fn alter<M: Operations>(
     mut machine: M,
     options: M::Options,

@@ -92,9 +92,10 @@ pub trait Machine: Sized + 'static {
     /// machine.
     const NAME: Option<&'static str> = None;
     /// The newest version of the machine. Increase it with every change that would affect the result of old entries:
-    /// the effect of an operation, a limit, or the default of an option. A group stays at its version, the version *in
-    /// force*, until an operator raises it. A binary that does not support the version in force refuses to run the
-    /// group.
+    /// the effect of an operation, a limit, or the default of an option.
+    ///
+    /// The version that a group uses is said to be *in force*. It stays in force until an operator raises it. A binary
+    /// that does not support the version in force refuses to run the group.
     ///
     /// Even a new version must not change the fields of a published command, query or output: old clients and log
     /// entries still use them. Add a new operation instead.
@@ -102,14 +103,16 @@ pub trait Machine: Sized + 'static {
     /// The oldest version whose behaviour this type still implements: see [`Context::version`]. If it is below
     /// [`Self::VERSION`], the nodes of a cluster can get the new binary one by one.
     const VERSION_OLDEST: u32 = Self::VERSION;
-    /// The versions that added no command. During an upgrade, new groups must begin with an older version. That is
-    /// possible only if each later version is in this list, or is the [`Apply::SINCE`] of a command.
+    /// The versions that added no command.
+    ///
+    /// During a rolling upgrade, new groups must begin with an older version, so Margay must know which commands that
+    /// version had. It knows this only if each later version is in this list, or is the [`Apply::SINCE`] of a command.
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[];
     /// The longest time, in milliseconds, for which the answer to a command of the consistency level `Linearizable`
     /// waits until clients have received the command's events.
     const EVENT_WAIT_MS_MAX: u32 = 5_000;
-    /// Whether clients may send commands of the consistency level `None`. Such commands have no [`Commit::session`], so
-    /// set this only if no command relies on a session.
+    /// Whether clients may send commands without a session ("loose" commands, of the consistency level `None`). Set
+    /// this only if no command relies on [`Commit::session`].
     const TAKES_LOOSE_COMMANDS: bool = false;
     /// The ids of the commands that a client with the role `read` may send, such as a command that subscribes to
     /// events. These commands must change nothing that other clients can see. Changing this list needs no new version.
@@ -206,22 +209,23 @@ pub trait Machine: Sized + 'static {
     /// Returns a command that frees disk space or memory, if the machine holds data that it can do without, such as a
     /// history. Return `None` when nothing is left to free.
     ///
-    /// While disks or memory stay full, the leader submits the command every two seconds, with no [`Commit::session`],
-    /// and lets timers fire. Changing this method needs no new version.
+    /// While disks or memory stay full, the leader submits the command at most every two seconds, with no
+    /// [`Commit::session`], and lets timers fire. Changing this method needs no new version.
     fn cleanup(&self) -> Option<Cleanup<Self>> {
         None
     }
 
-    /// Reports numbers about the state, for the metrics of the keyspace. The leader calls this at most once a second,
-    /// and it must be quick. It has no effect on the state, so changing it needs no new version.
+    /// Reports numbers about the state, for the metrics of the keyspace. The leader calls this when its node collects
+    /// metrics, so it must be quick. It has no effect on the state, so changing it needs no new version.
     fn gauges(&self, gauges: &mut Gauges) {
         let _ = gauges;
     }
 }
 
 impl<M: Machine> Context<'_, M> {
-    /// Sends an event to a session. The session's client receives the event once, and in order with its other events
-    /// and answers.
+    /// Sends an event to a session. The session's client receives the event at most once, and in order with its other
+    /// events and answers. Events can be lost if the client falls too far behind (see `Overflow`), or if the session
+    /// ends.
     ///
     /// # Errors
     /// See [`PublishError`].
@@ -284,8 +288,8 @@ impl<M: Machine> Context<'_, M> {
 /// assert_eq!(host.call(session, &Buy(70)), None);
 /// ```
 pub trait Apply<C>: Machine {
-    /// The result for the client. If the client repeats the command, it gets the same result again. Errors of your
-    /// application are results, too.
+    /// The result for the client. If the client retries the command in its session, it gets the same result again.
+    /// Errors of your application are results, too.
     type Output: Encode;
     /// The maximum size of the encoded output. Every replica replaces a larger output with an error that says so.
     /// Admission control assumes this size for each command, so do not declare more than you need.

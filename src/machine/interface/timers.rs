@@ -20,6 +20,7 @@ pub(crate) struct Timer {
     pub(crate) deadline: LogTime,
     /// The period of a repeating timer, or 0 if the timer fires once.
     pub(crate) period_ns: u64,
+    /// The creation number, which orders timers that have the same deadline.
     pub(crate) creation: u64,
 }
 

@@ -60,7 +60,8 @@ pub struct Live<'a, C> {
     pub session: Option<SessionId>,
     /// The version of the machine that applied the command.
     pub version: u32,
-    /// The parts of the command that have not been released, in ascending order. `reinstate` must keep exactly these.
+    /// The numbers of the parts that are still kept, in ascending order. A *part* is an effect of the command that can
+    /// be released separately (see `Keep::part`). `reinstate` must keep exactly these parts.
     pub parts: &'a [u16],
     /// The command.
     pub command: C,

@@ -1,9 +1,11 @@
 //! The handles with which a state machine keeps log entries on disk as part of its state.
 //!
-//! A machine turns the `Keep` of a command into a `Kept` value. The entry stays for as long as the machine owns that
-//! value, and dropping the value *releases* the entry. A command with several effects can be kept in numbered *parts*,
-//! each with its own handle. Handles record their creation and their drop in `HandleChanges`, which the `Host` (the
-//! runner of the machine) processes after each entry.
+//! With certain commands, the machine receives a `Keep`, and can use it to wrap a value in a `Kept`. The command's
+//! entry stays on disk for as long as the machine owns that `Kept`. Dropping it *releases* the entry. A command with
+//! several effects can be kept in numbered *parts*, each with its own handle.
+//!
+//! Handles record their creation and their drop in `HandleChanges`. The `Host` (the runner of the machine) processes
+//! these records after each entry.
 
 use alloc::boxed::Box;
 use alloc::rc::Rc;
@@ -83,6 +85,7 @@ impl Drop for Handle {
 /// returns, the entry is released, so its disk space can be reclaimed.
 pub struct Keep<'a> {
     index: Index,
+    /// The number of parts that the command has.
     parts: u16,
     changes: &'a Rc<HandleChanges>,
 }

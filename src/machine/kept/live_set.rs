@@ -74,8 +74,8 @@ const _: () = assert!(size_of::<(Key, Item)>() == 14);
 #[repr(C, packed(2))]
 struct Item {
     checksum: u32,
-    /// Twice the size of the entry's record, plus one if the entry's parts are listed in `LiveSet::parts`. They are
-    /// listed unless the entry was kept with part 0 alone.
+    /// The size of the entry's record, shifted left by one bit. The lowest bit is set if the entry's parts are listed
+    /// in `LiveSet::parts`.
     size: u32,
 }
 
@@ -102,7 +102,7 @@ struct OperationEntries {
 pub struct LiveSet {
     /// The entries of each command type, by ascending command id.
     operations: Vec<OperationEntries>,
-    /// The unreleased parts of all entries, except entries that were kept with part 0 alone.
+    /// The unreleased parts of the entries. Entries that were kept with part 0 alone are not listed, to save memory.
     parts: shared::Map<PartId, ()>,
     /// Each version of the machine that has kept entries, with the index of the first entry that it kept.
     versions: Vec<(Index, u32)>,
@@ -298,8 +298,8 @@ impl LiveSet {
 
     /// Decodes the live set of the checkpoint at index `at`.
     ///
-    /// A *trial* reads a checkpoint without restoring it, and needs only the oldest entry of each command type. The
-    /// other entries are then discarded, so that a large set is not in memory twice.
+    /// During a trial (see `trial.rs`), the checkpoint is only being checked. The result then contains only the oldest
+    /// entry of each command type, so that a large set is not in memory twice.
     pub(crate) fn read(bytes: &mut Stream, at: Index) -> Result<Self, DecodeError> {
         let mut set = Self::default();
         for _ in 0..take_varint::<u64>(bytes)? {

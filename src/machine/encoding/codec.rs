@@ -40,7 +40,8 @@ pub trait Encode {
             .map(|()| self.encode(out))
     }
 
-    /// Walks through the value without writing it, and fails at the first part that the encoding cannot represent.
+    /// Walks through the value without writing it, and fails at the first part that the encoding cannot represent. The
+    /// `Trace` may record the enums and structs that are visited.
     #[doc(hidden)]
     fn retrace(&self, _: &mut Trace) -> Result<(), Flaw> {
         Ok(())
@@ -70,8 +71,8 @@ pub trait Decode<'a>: Sized {
         Self::decode(arena.keep(stream.rest()).0)
     }
 
-    /// Builds a sample value, from which the sampler learns the structure of the type. Returns `None` for a type that
-    /// implements `Decode` by hand.
+    /// Builds a sample value out of made-up data from the `Sampler`, which thereby learns the structure of the type.
+    /// Returns `None` for a type that implements `Decode` by hand.
     #[doc(hidden)]
     fn sample(_: &mut Sampler) -> Result<Option<Self>, Stop> {
         Ok(None)
@@ -196,14 +197,14 @@ mod through_serde {
         }
     }
 
-    /// The stack space that decoding one operation may use, which is a quarter of a thread's stack. The rest is left
-    /// for the state machine, which may traverse the value with larger stack frames. Test:
-    /// `a_command_that_is_nested_too_deeply_is_refused`.
+    /// The stack space that decoding one operation may use: a quarter of Rust's default thread stack of 2 MiB. The rest
+    /// is left for the state machine, which may traverse the value with larger stack frames.
+    /// Test: `a_command_that_is_nested_too_deeply_is_refused`.
     const NESTING_STACK_BYTES_MAX: usize = 512 << 10;
 
     /// Feeds postcard from a slice, but fails once the stack has grown by more than `NESTING_STACK_BYTES_MAX`. Checking
-    /// in `pop` is enough, because each level of a recursive type begins by reading a single byte, of a variant index,
-    /// a length or an option tag.
+    /// in `pop` is enough, because each level of a recursive type first reads a single byte. That byte belongs to a
+    /// variant index, a length or an option tag.
     struct DepthLimitFlavor<'de> {
         bytes: de_flavors::Slice<'de>,
         stack_top: usize,

@@ -1,7 +1,9 @@
-//! Defines the limits and timeouts of the runtime.
+//! Defines the limits and timeouts of the runtime. The comments use these terms:
 //!
-//! A *core* is the thread that runs one shard, and a *turn* is one iteration of its event loop. A *peer* is a shard of
-//! another node. A *hello* is the first message on a connection, and identifies its sender.
+//! * A *core* is the thread that runs one shard.
+//! * A *turn* is one iteration of a core's event loop.
+//! * A *peer* is a shard of another node.
+//! * A *hello* is the first message on a connection, and identifies its sender.
 
 use std::time::Duration;
 
@@ -15,8 +17,8 @@ pub const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval at which a starting node checks whether a killed process has released the lock on the data directory.
 pub const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The maximum time that a core spends on I/O completions in one turn. For comparison, heartbeats are due every 60 ms
-/// by default.
+/// The time after which a core stops handling I/O completions in one turn. For comparison, heartbeats are due every 60
+/// ms by default.
 pub const COMPLETIONS_TIME_MAX: Duration = Duration::from_millis(10);
 
 /// The time within which a new connection must have its hello accepted. A connection that is being closed gets the same
@@ -30,7 +32,7 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 pub const HANDSHAKE_BYTES_MAX: usize = 24 << 10;
 
 /// The capacity of each of the two queues of the TLS handshake thread: one for new handshakes, and one for handshakes
-/// in progress. When a queue is full, its oldest step is dropped.
+/// in progress. An item is one batch of received handshake bytes. When a queue is full, its oldest item is dropped.
 /// Test: `begun_handshakes_go_first_then_the_newest_and_the_oldest_are_dropped`.
 pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
 
@@ -45,11 +47,10 @@ pub const CERTIFICATES_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval, in ticks, at which the node's TLS state is reported to its first shard.
 pub const SECURITY_REPORT_TICKS: u64 = 25;
 
-/// The interval at which a door (a proxy in front of the cluster, such as `margay etcd`) repeats its warning about an
-/// expiring certificate.
+/// The interval at which a proxy such as `margay etcd` repeats its warning about an expiring certificate.
 pub const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_hours(1);
 
-/// The maximum number of entries in the list of hosts that connect without TLS. Further hosts are counted together.
+/// The number of hosts that are listed individually as connecting without TLS. Further hosts are counted together.
 /// Test: `hosts_beyond_the_limit_are_counted_together_and_closed_ones_are_remembered`.
 pub const PLAINTEXT_HOSTS_MAX: usize = 256;
 /// How long a client's host stays in the list of hosts that connect without TLS, after its last such connection has
@@ -59,14 +60,14 @@ pub const PLAINTEXT_HOST_RETENTION: Duration = Duration::from_mins(15);
 /// How long a client that has shut down its sending direction may take to read the queued responses.
 pub const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The maximum number of client and operator connections per shard. A low limit on open files reduces it. Further
-/// clients are refused with an error code.
+/// The maximum number of clients per shard. A low limit on open files reduces it. Further clients are refused with an
+/// error code. Operators count as clients, but may exceed the limit by `OPERATORS_RESERVED`.
 /// Test: `a_full_server_refuses_clients_with_the_code`.
 pub const CLIENTS_MAX: usize = 8_192;
 
 /// The number of connections that a shard accepts beyond [`CLIENTS_MAX`], so that peers can connect even when clients
-/// have reached their limit. If these slots are taken too, a new connection evicts the connection that has gone longest
-/// without sending a hello.
+/// have reached their limit. If these slots are taken too, a new connection evicts the oldest one that has sent no
+/// hello or is already closing.
 /// Test: `a_newcomer_takes_the_place_of_whoever_has_been_silent_longest`.
 pub const PEERS_RESERVED: usize = 256;
 
@@ -92,9 +93,12 @@ pub const SHARD_DESCRIPTORS: usize = 64;
 /// segments.
 pub const SEGMENTS_RESERVED: usize = 128;
 
-/// The maximum number of unsent bytes for one client. Beyond it, large responses are held back until the client has
-/// read more. The limit exceeds the largest response, so a client with an empty backlog can always get a response. If a
-/// client reads nothing at all, the kernel closes its connection after [`margay_wire::vanishing::UNACKNOWLEDGED_MAX`].
+/// The limit on the unsent bytes (the backlog) of one client. A large response that would exceed it is replaced by a
+/// refusal that makes the client retry later. The limit is lower while the backlogs of all clients together are large.
+/// A client with an empty backlog can always get a response.
+///
+/// If a client reads nothing at all, the kernel closes its connection after
+/// [`margay_wire::vanishing::UNACKNOWLEDGED_MAX`].
 /// Test: `a_client_has_room_for_so_much_and_always_when_nothing_waits_for_it`.
 pub const CLIENT_BACKLOG_BYTES_MAX: u64 = 8 << 20;
 
@@ -103,8 +107,8 @@ pub const CLIENT_BACKLOG_BYTES_MAX: u64 = 8 << 20;
 /// Test: `when_too_much_waits_for_all_whoever_held_most_for_longest_goes`.
 pub const CLIENT_BACKLOGS_BYTES_MAX: u64 = 128 << 20;
 
-/// The maximum number of bytes that a shard buffers for partly received frames of clients. Beyond it, the client that
-/// has held the most bytes for the longest time is disconnected.
+/// The maximum number of bytes that a shard buffers for partly received frames of clients. Beyond it, the client with
+/// the greatest product of buffered bytes and frame age is disconnected.
 /// Test: `when_unfinished_frames_take_too_much_whoever_held_most_for_longest_goes`.
 pub const PARTIAL_FRAMES_BYTES_MAX: usize = 128 << 20;
 
@@ -139,12 +143,13 @@ pub const PENDING_ACCEPTS_MAX: usize = 32;
 /// Test: `letters_without_end_leave_time_for_clients`.
 pub const MESSAGES_PER_TURN_MAX: usize = 1_024;
 
-/// The maximum time that a core spends on mailbox messages in one turn.
+/// The time after which a core stops handling mailbox messages in one turn. It counts from the end of the first
+/// message.
 pub const MESSAGES_TIME_MAX: Duration = Duration::from_millis(1);
 
-/// The maximum number of accepted sockets that a core holds for other cores whose mailboxes are full, or that have no
-/// descriptors left. These sockets occupy connection slots of the holding core, and must leave some slots for its
-/// peers. Further sockets are closed, and their clients reconnect.
+/// The maximum number of accepted sockets that wait at a core to be handed to other cores. A socket waits while its
+/// target core has a full mailbox, or no descriptors left. Waiting sockets occupy connection slots, and must leave some
+/// for peers. Further sockets are closed, and their clients reconnect.
 /// Test: `a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for`.
 pub const HANDED_SOCKETS_MAX: usize = PEERS_RESERVED / 2;
 
@@ -161,15 +166,15 @@ pub const FIRST_DIAL_DELAY: Duration = Duration::from_millis(40);
 /// peers. The probe detects whether another process is already running as this node.
 pub const FIRST_PROBE_WAIT: Duration = Duration::from_millis(200);
 
-/// The interval between two probes (test connections) of an address, such as the node's own address, or that of a node
-/// which a forced recovery has excluded.
+/// The pause between two probes (test connections) of an address, in addition to the backoff. For example, a node
+/// probes its own address, and the addresses of nodes that a forced recovery has excluded.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The interval at which a core asks its shard for the addresses to probe, and for the number of times that the node
 /// has changed its address.
 pub const LOCATIONS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The shortest backoff before reconnecting to a peer.
+/// The initial backoff before reconnecting to a peer. Jitter shortens each wait by up to half.
 pub const REDIAL_MIN: Duration = Duration::from_millis(20);
 
 /// The maximum number of bytes, received after the hello, that are handed to another core together with a socket. If
@@ -180,7 +185,8 @@ pub const HANDOVER_BYTES_MAX: usize = 64 << 10;
 /// The maximum number of distinct connection errors that are logged for a peer during one outage.
 pub const LOGGED_REASONS_MAX: usize = 8;
 
-/// The longest backoff before reconnecting to a peer.
+/// The longest backoff before reconnecting to a peer. A node whose id is greater than the peer's waits this long in
+/// addition to its backoff.
 pub const REDIAL_MAX: Duration = Duration::from_secs(1);
 
 /// How long a node without a cluster accepts connections before it may found a new cluster: five seconds. The time is
@@ -196,7 +202,7 @@ pub(crate) const FOUNDING_LISTEN_TICKS: u64 = 500;
 /// Test: `a_peer_that_refuses_while_it_starts_gets_no_healthy_node_blamed`.
 pub(crate) const REFUSAL_GRACE: Duration = Duration::from_secs(2);
 
-/// How long a shard's cold tasks (background futures) may run between two turns.
+/// The time after which a core stops running its background tasks (*cold* tasks), and begins the next turn.
 pub const COLD_SLICE_TIME: Duration = Duration::from_micros(200);
 
 /// How long a shard may take to get ready to stop, unless it requests more time. After that, it is stopped anyway.
@@ -217,9 +223,9 @@ const _: () = assert!(STOP_TIMEOUT.as_secs() + LINGER.as_secs() < END_TIMEOUT.as
 /// event loop limits the run time of background tasks itself.
 ///
 /// This avoids a bug in glommio 0.9.0. If the timer fires before the first task has run, glommio goes to sleep although
-/// tasks are ready, and is never woken. A single pause of the thread can trigger that. Without the timer, glommio does
-/// not leave its run queue, provided that no other thread wakes one of its tasks. Other threads therefore reply through
-/// the mailbox.
+/// tasks are ready, and is never woken. A single pause of the thread can trigger that. Without the timer, glommio keeps
+/// running its tasks, provided that no other thread wakes one of them. Other threads therefore reply through the
+/// mailbox.
 /// Test: `a_node_serves_and_stops_with_a_pause_at_each_system_call_of_its_executors`.
 pub(crate) const EXECUTOR_PREEMPT_TIME: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
@@ -248,7 +254,7 @@ pub const EXECUTOR_RING_ENTRIES: usize = 8;
 pub const ADDRESS_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a node that runs as a service waits for its listening address or its data directory to become available.
-/// This applies if the node has no way to notify the service manager that it is not ready yet.
+/// This applies if the node logs to systemd's journal, but the service manager expects no notifications from it.
 pub const SERVICE_WAIT_TIMEOUT: Duration = Duration::from_mins(5);
 
 const _: () = assert!(

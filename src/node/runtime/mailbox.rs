@@ -26,9 +26,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// The state that senders and the core share.
 struct Shared<T> {
     messages: ArrayQueue<T>,
-    /// Messages from `force_send` that did not fit into `messages`. The list is bounded in practice, because nearly all
-    /// of them answer requests of this core.
+    /// Messages from `force_send` that did not fit into `messages`. The list has no limit of its own. Nearly all of
+    /// these messages answer requests of this core, which bounds their number.
     overflow: Mutex<VecDeque<T>>,
+    /// Whether `overflow` has messages. It can be read without taking the lock.
     has_overflow: AtomicBool,
     asleep: AtomicBool,
     is_stop_requested: AtomicBool,
@@ -145,8 +146,8 @@ impl<T> MailboxSender<T> {
         Ok(())
     }
 
-    /// Queues a message even if the mailbox is full. Only for messages whose number is limited in another way, such as
-    /// the answers to the core's own requests.
+    /// Queues a message even if the mailbox is full. Use it only for messages whose number is limited in another way,
+    /// such as the answers to the core's own requests, or one-time requests.
     pub(crate) fn force_send(&self, message: T) {
         if let Err(message) = self.shared.messages.push(message) {
             let mut overflow = self.shared.overflow();

@@ -1,7 +1,7 @@
 //! Runs the shards of a node on Linux, with io_uring or with epoll and worker threads.
 //!
-//! The engine does no I/O of its own, so that it can also run in a simulator. This module provides its threads,
-//! sockets, files and clock. A *core* is the thread that runs one shard.
+//! The logic of a shard (the engine) does no I/O of its own, so that it can also run in a simulator. This module
+//! provides its threads, sockets, files and clock. A *core* is the thread that runs one shard.
 //!
 //! ```text
 //!     cores     a thread and an event loop for each shard
@@ -15,8 +15,8 @@
 //!     host      checks the host before the server starts, and watches it while the server runs
 //! ```
 //!
-//! The runtime makes no protocol decisions. It reports events to a [`Core`], and performs the sends and disk operations
-//! that the `Core` has queued.
+//! The runtime makes no decisions about replication. It sees a shard through the trait [`Core`]: it reports events to
+//! the shard, and performs the sends and disk operations that the shard has queued.
 
 mod clock;
 mod cold;

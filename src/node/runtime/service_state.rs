@@ -1,9 +1,9 @@
 //! Holds process-wide state: the progress of founding a cluster, and the health of the node's child processes.
 //!
-//! The child processes are the *door* (`margay etcd`, an etcd proxy) and the *gateway* (`margay gateway`, a JSON
-//! proxy). Founding the cluster and supervising these children happen on threads other than the shards, but only shards
-//! answer requests. So those threads write their state here, and a shard reads it when an operator or another node
-//! asks.
+//! The child processes are `margay etcd` (an etcd proxy) and `margay gateway` (a JSON proxy). Threads other than the
+//! shards found the cluster and supervise these children, but only shards answer requests. So those threads write their
+//! state here, and a shard reads it when an operator or another node asks. Shards also record a few facts for the
+//! founding here, such as a contact by a member of a cluster.
 
 use margay_engine::codes::Code;
 use margay_types::ClusterId;

@@ -47,6 +47,7 @@ struct Slot<T> {
 /// A table of values that are addressed by `Key`.
 pub(crate) struct Slots<T> {
     slots: Vec<Slot<T>>,
+    /// The indexes of the empty slots.
     free: Vec<u32>,
 }
 

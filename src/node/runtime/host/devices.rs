@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 
 /// A mounted file system.
 pub(super) struct Mount {
+    /// The path of the mount point.
     point: String,
     /// The major and minor number of the file system's device, such as `259:1`.
     device: String,
+    /// The type of the file system, such as `ext4`.
     pub(super) file_system: String,
     /// The options of the file system, separated by commas.
     options: String,

@@ -13,6 +13,7 @@ const LOG_BYTES_MAX: usize = 384 << 10;
 /// The size to which each file other than the log is truncated.
 const FILE_BYTES_MAX: usize = 32 << 10;
 
+/// The kernel files to collect, each with its name in the bundle.
 const KERNEL_FILES: [(&str, &str); 9] = [
     ("kernel", "/proc/version"),
     ("load", "/proc/loadavg"),

@@ -1,15 +1,15 @@
 //! Ensures that only one process uses a data directory, by holding an advisory lock on `<data>/lock` while the process
 //! runs.
 //!
-//! A late write of a killed process must not reach a log that its successor has already recovered. Each io_uring
-//! instance therefore holds a reference to the locked file, and the kernel keeps such an instance until its requests
-//! have completed. So the lock is released only when the process has ended *and* all its I/O has completed. If a
-//! starting process finds that the holder of the lock is dead, it waits for that release. The lock file is not deleted,
-//! and contains the process id of its last holder.
+//! A late write of a killed process must not reach a log that its successor has already recovered. So the io_uring
+//! instance through which a shard writes holds a reference to the locked file, and the kernel keeps that instance until
+//! its requests have completed. The lock is thus released only when the process has ended *and* its writes have
+//! completed. If a starting process finds that the holder of the lock is dead, it waits for that release. The lock file
+//! is not deleted, and contains the process id of its last holder.
 //!
-//! Read-only commands take no lock, because that could make a server fail that starts at the same moment. They consult
-//! the kernel's list of locks (`/proc/locks`) instead. That list contains only processes of the same namespace, so it
-//! does not show a server in another container.
+//! Read-only commands take no lock, because a server that starts at the same moment would then fail. They consult the
+//! kernel's list of locks (`/proc/locks`) instead. That list contains only processes of the same namespace, so it does
+//! not show a server in another container.
 
 use super::lock_marker::LockMarker;
 use crate::runtime::error::RuntimeError;
@@ -29,14 +29,15 @@ use std::thread;
 /// Name of the lock file.
 pub(crate) const FILE_NAME: &str = "lock";
 
-/// The number of directory locks that this process holds. It exceeds 1 only in tests.
+/// The number of directory locks that this process holds.
 static HELD_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 /// An exclusive lock on a data directory, held by this process.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    /// A marker file that backs up the lock on file systems such as FUSE. It is declared before `file` so that it is
-    /// deleted before the lock is released. Otherwise this process could delete the marker of the next holder.
+    /// A marker file that protects the directory where the lock is unreliable, such as on FUSE. It is declared before
+    /// `file` so that it is deleted before the lock is released. Otherwise this process could delete the marker of the
+    /// next holder.
     marker: Option<LockMarker>,
     file: Arc<OwnedFd>,
 }
@@ -77,8 +78,8 @@ impl DirectoryLock {
 
     /// Writes the id of this process into the lock file.
     ///
-    /// The old contents are overwritten before the file is truncated, because a full disk might have no block for a
-    /// file that was emptied first. A new file can still fail to get a block. That is not an error, because the id is
+    /// The function overwrites first and truncates afterwards. Truncating first would free the file's block, and a full
+    /// disk might have no new one. If the write still fails for lack of space, that is not an error, because the id is
     /// only informational.
     fn write_holder_pid(&self) -> rustix::io::Result<()> {
         let name = format!("{}\n", std::process::id());

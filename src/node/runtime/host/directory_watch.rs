@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn a_file_of_the_same_name_is_not_the_same_file() {
         let missing = missing_after(|data| {
-            // The new one is made first: the number of a removed file may be given again at once.
+            // Create the new file first, so that it cannot reuse the inode number of the old file.
             fs::write(data.join("other"), "").unwrap();
             fs::rename(data.join("other"), data.join("lock")).unwrap();
         });

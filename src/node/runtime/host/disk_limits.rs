@@ -15,7 +15,9 @@ use std::{io, thread};
 
 /// The number of concurrent writers. Like a shard, each writes to its own file.
 const WRITERS: u64 = 8;
+/// The size of each writer's file.
 const FILE_BYTES: u64 = 4 << 20;
+/// The size of a large write.
 const LARGE_BYTES: usize = 256 << 10;
 /// The initial period that is not counted, because a throttled disk allows a burst at first.
 const WARM_UP_NS: u64 = 1_000_000_000;
@@ -25,9 +27,9 @@ const COUNTED_SECONDS: u64 = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DiskLimits {
-    /// The number of durable 4 KiB writes per second.
+    /// The number of durable 4 KiB writes per second. It is at least 10.
     pub iops: u64,
-    /// The bandwidth of durable writes in bytes per second, rounded to a whole number of MiB.
+    /// The bandwidth of durable writes in bytes per second. It is rounded down to whole MiB, but is at least 1 MiB.
     pub bytes_per_second: u64,
 }
 

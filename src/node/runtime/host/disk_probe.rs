@@ -5,7 +5,7 @@
 //! durability as follows:
 //!
 //! * *Proven*: every durable write uses forced unit access (FUA), or the probe observes a cache flush after it. A flush
-//!   counts as observed if a synchronous write takes at least 1.5 times as long as a plain write.
+//!   counts as observed if, with direct I/O, a synchronous write takes at least 1.5 times as long as a plain write.
 //! * *Reported*: a physical device reports a write-through cache. The kernel then sends no flush that the probe could
 //!   observe. This is weaker than a proof, because any user who may write to `/sys` can change the reported value.
 //! * *Unproven*: all other cases. A virtual device that merely reports a write-through cache is unproven, because it
@@ -97,7 +97,8 @@ pub struct DiskFacts {
     pub device: String,
     /// The write cache of each disk that the device is made of.
     caches: Vec<WriteCache>,
-    /// Whether the block device is not known to be physical, or the processor reports a hypervisor.
+    /// Whether the disk may be virtual. That is the case if the processor reports a hypervisor, or if there is a block
+    /// device that is not known to be physical.
     pub is_virtual: bool,
     /// The property of the file system that endangers durability, if there is one.
     pub hazard: Option<Hazard>,

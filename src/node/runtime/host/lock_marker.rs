@@ -21,6 +21,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The name of the marker whose holder's lock covers all mounts.
 const LOCAL: &str = "lock.local";
 
 /// The number of leading digits of the machine id and the boot id that a marker's name contains.
@@ -101,8 +102,9 @@ fn machine_and_boot(name: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// Returns whether the marker `name` is from an earlier boot of the same machine as the marker `own`. Returns `false`
-/// if the machine id is unknown, because another boot id could then belong to another virtual machine that still runs.
+/// Returns whether the marker `name` is from the same machine as the marker `own`, but from an earlier boot. Returns
+/// `false` if the machine id is unknown, because another boot id could then belong to another virtual machine that
+/// still runs.
 fn is_of_earlier_boot(name: &str, own: &str) -> bool {
     let both = machine_and_boot(name).zip(machine_and_boot(own));
     both.is_some_and(|((machine, boot), (own_machine, own_boot))| {

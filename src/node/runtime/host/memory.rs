@@ -1,9 +1,11 @@
 //! Determines how much memory this process may use, and measures how much it uses.
 //!
-//! The kernel enforces its limits on resident memory. But the resident size is a poor measure of use: it hardly falls
-//! when every second key is deleted, although the allocator can reuse the gaps. So the usage is estimated as the
-//! allocator's own count of bytes, plus the overhead (all other resident memory) that was measured when that count was
-//! highest.
+//! The kernel enforces its limits on resident memory, but the resident size is a poor measure of use. For example, it
+//! hardly falls when half of a store's keys are deleted, although the allocator can reuse the gaps. So the usage is
+//! estimated as the sum of two amounts:
+//!
+//! * The *allocator's count* of the bytes that are allocated now.
+//! * The *overhead*, which is all other resident memory. It is taken from the sample with the highest count so far.
 //!
 //! The gaps may not suit future allocations, so they count as free only up to a small share of the limit (see
 //! `GAPS_DIVISOR`).
@@ -18,11 +20,12 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-/// The estimated usage is below the resident size by at most the limit divided by this value.
+/// Gaps count as free memory up to `1 / GAPS_DIVISOR` of the limit.
 const GAPS_DIVISOR: u64 = 25;
-/// `RLIMIT_DATA` and `RLIMIT_AS` also count memory that is mapped but untouched, such as stacks and the allocator's
-/// margins. This is the allowance for each thread, and `MAPPED_BYTES` is the allowance for the process.
+/// The allowance, per thread, for memory that is mapped but untouched, such as stacks and the allocator's margins.
+/// `RLIMIT_DATA` and `RLIMIT_AS` count such memory too.
 const MAPPED_BYTES_PER_THREAD: u64 = 2 << 20;
+/// The allowance for mapped but untouched memory of the process as a whole.
 const MAPPED_BYTES: u64 = 16 << 20;
 /// The allocator rounds sizes up, so for some sizes a part of its mapped memory is never touched. To allow for that,
 /// `1 / ROUNDING_DIVISOR` of a resource limit is treated as unusable.
@@ -30,7 +33,9 @@ const ROUNDING_DIVISOR: u64 = 4;
 /// The assumed maximum growth rate of a node. The next sample is due when the usage could reach 90% of the limit at
 /// this rate.
 const GROWTH_BYTES_PER_MS_MAX: u64 = 2 << 20;
+/// The shortest time between two samples.
 const PAUSE_MS_MIN: u64 = 10;
+/// The longest time between two samples.
 const PAUSE_MS_MAX: u64 = 500;
 /// The number of samples after which the limits are read again. An administrator may change the limits of a running
 /// process.
@@ -41,6 +46,7 @@ static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 /// The estimated usage minus the allocator's count, as of the last sample.
 static UNCOUNTED_BYTES: AtomicI64 = AtomicI64::new(0);
 
+/// The memory that is lost to fragmentation, as estimated in the last sample.
 static HOLE_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// The memory that all shards together want to keep free, for example for the timers of their state machines.
@@ -87,7 +93,7 @@ pub fn limit_bytes() -> Option<u64> {
     limits.into_iter().flatten().min()
 }
 
-/// Starts a thread that keeps measuring the memory of this process, and that calls `prepare_thread` first.
+/// Starts a thread that keeps measuring the memory of this process. The thread first calls `prepare_thread`.
 /// `setting_bytes` is a configured limit, which applies if it is lower than the detected limit.
 ///
 /// # Errors
@@ -124,10 +130,12 @@ pub fn watch(
         .map(drop)
 }
 
-/// The highest count that the allocator has reached in a sample, and the other memory that was resident at that time.
+/// Estimates the memory usage from periodic samples.
 #[derive(Default)]
 struct Gauge {
+    /// The highest count of the allocator in any sample so far.
     peak_bytes: u64,
+    /// The resident memory minus the allocator's count, in that sample.
     overhead_bytes: u64,
 }
 
@@ -148,6 +156,7 @@ impl Gauge {
         )
     }
 
+    /// Updates the peak, and returns the estimated usage.
     fn used_bytes(&mut self, allocated: u64, resident: u64, limit: u64) -> u64 {
         if allocated >= self.peak_bytes {
             (self.peak_bytes, self.overhead_bytes) =
@@ -173,6 +182,7 @@ pub(super) fn resident_bytes() -> Option<u64> {
     Some(resident_and_file_bytes()?.0)
 }
 
+/// Returns the resident size of this process, and the part of it that is backed by files.
 fn resident_and_file_bytes() -> Option<(u64, u64)> {
     let pages = fs::read_to_string("/proc/self/statm").ok()?;
     let bytes = |column: usize| {

@@ -8,7 +8,7 @@ use crate::runtime::limits::{
 use margay_engine::limits::{SEGMENTS_MAX, WRITE_UNIT_BYTES};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The resource limits of this process. They are shown by `status`, and other limits are derived from them.
+/// The resource limits of this process, from which other limits are derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProcessLimits {
     /// The number of bytes that the process may lock in memory, or `None` if there is no limit.

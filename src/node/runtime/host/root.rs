@@ -72,9 +72,8 @@ impl HostRoot {
         Ok(names)
     }
 
-    /// Resolves `link`, and returns the nearest folder at or above its target that contains `name`. In sysfs, the
-    /// folder of a partition is inside that of its disk, and the folder of a device is inside that of the slot it is
-    /// plugged into.
+    /// Resolves `link`, and returns the nearest folder at or above its target that contains `name`. This finds the disk
+    /// of a partition, or the bus slot of a device, because sysfs nests their folders.
     pub(super) fn ancestor_with(&self, link: &str, name: &str) -> Result<String, String> {
         let resolved = |path| fs::canonicalize(self.join(path)).map_err(|it| read_error(path, &it));
         let (top, target) = (resolved("/")?, resolved(link)?);

@@ -49,8 +49,8 @@ pub fn has_journal() -> bool {
 /// Returns whether this process runs as a systemd service, regardless of its unit's type and of where its log goes.
 ///
 /// Terminals and their shells inherit systemd's variables. So `SYSTEMD_EXEC_PID` counts only if it names this process
-/// or its parent, which may be a start script. Before version 248, systemd sets only `INVOCATION_ID`, which counts if
-/// the parent process is systemd.
+/// or its parent, which may be a start script. Before version 248, systemd does not set that variable. So
+/// `INVOCATION_ID` counts too, if the parent process is systemd.
 #[must_use]
 pub fn runs_this_process() -> bool {
     let (own, parent) = (std::process::id(), std::os::unix::process::parent_id());
@@ -110,6 +110,7 @@ fn send(name: &OsStr, states: &[NotifyState<'_>]) -> io::Result<()> {
 /// A handle to the thread that reports the shards' readiness and progress to systemd. Dropping the handle ends the
 /// thread, which reports `STOPPING` if it has not done so yet.
 pub struct Notifier {
+    /// Tells the thread to exit.
     end: Sender<()>,
     thread: Option<JoinHandle<()>>,
 }
@@ -164,7 +165,9 @@ struct Progress<'a> {
     shards: &'a [Arc<LoopCounters>],
     /// The time between two watchdog pings, or `None` if there is no watchdog.
     period: Option<Duration>,
+    /// Whether `READY` has been sent.
     is_ready: bool,
+    /// The status line that was last reported.
     status: String,
     /// The time of the last ping in nanoseconds, and each shard's count of event loop iterations at that time.
     last_ping: (u64, Vec<u64>),

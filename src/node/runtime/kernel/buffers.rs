@@ -62,6 +62,7 @@ impl ReceiveBufferSizes {
 #[derive(Debug)]
 pub(crate) struct ReceivedBuffer {
     id: u16,
+    /// The number of bytes that were received into the buffer.
     bytes: u32,
 }
 
@@ -70,6 +71,7 @@ pub(crate) struct ReceiveBuffers {
     entries: Box<[Page]>,
     memory: Box<[Page]>,
     sizes: ReceiveBufferSizes,
+    /// The number of buffers offered so far. It wraps around.
     tail: u16,
 }
 

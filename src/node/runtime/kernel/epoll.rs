@@ -220,6 +220,7 @@ impl Epoll {
         })
     }
 
+    /// Adds the operation to the waiters of its descriptor. Does not block.
     fn wait_for(&mut self, key: Key, operation: &Operation) -> Result<(), Errno> {
         let (descriptor, wanted) = awaited_event(operation).expect("it waits for a descriptor");
         let number = fd_number(descriptor);
@@ -260,8 +261,10 @@ enum FirstTry {
     WhenReady,
 }
 
-/// Prepares a new operation, and returns when to attempt it first. For an accept or a connect, this makes the socket
-/// non-blocking, and a connect is also initiated. Sends and receives pass `MSG_DONTWAIT` instead.
+/// Prepares a new operation, and returns when to attempt it first.
+///
+/// For an accept or a connect, this makes the socket non-blocking. For a connect, it also calls `connect`. Sends and
+/// receives need no preparation, because they pass `MSG_DONTWAIT`.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others need no preparation"
@@ -312,6 +315,7 @@ fn interest(waiters: &[(Key, EventFlags)]) -> EventFlags {
     waiters.iter().map(|(_, wanted)| *wanted).collect()
 }
 
+/// Changes the events for which `descriptor` is registered from `before` to `after`.
 fn register(
     epoll: &OwnedFd,
     descriptor: &OwnedFd,
@@ -344,6 +348,7 @@ fn send(socket: &OwnedFd, parts: &[SendPart], sent_bytes: usize) -> Result<usize
 /// The pending `Pause` operations, ordered by deadline. They use a timerfd, because before Linux 5.11 the timeout of
 /// epoll has only millisecond resolution.
 struct Pauses {
+    /// The deadline and the key of each operation.
     ends_ns: BTreeSet<(u64, Key)>,
     timer: OwnedFd,
     /// The deadline for which the timer was last set.

@@ -35,12 +35,13 @@ use std::thread::{self, JoinHandle};
 /// The options for the file I/O of a shard.
 #[derive(Clone, Debug)]
 pub(crate) struct FileOptions {
+    /// Whether files use direct I/O or the page cache.
     pub(crate) access: FileAccess,
     /// The maximum number of durable writes in flight.
     pub(crate) writes_max: usize,
     /// The descriptor that holds the lock on the data directory.
     pub(crate) directory_lock: Option<Arc<OwnedFd>>,
-    /// A function that each worker calls when it starts, to move off the CPU to which its shard is pinned.
+    /// A function that each worker calls when it starts. It moves the worker off the CPU to which the shard is pinned.
     pub(crate) unpin: fn(),
 }
 
@@ -157,6 +158,7 @@ impl Drop for FileThreads {
 #[derive(Default)]
 struct Queue {
     calls: Mutex<VecDeque<Option<Call<'static>>>>,
+    /// Signalled when a call is queued.
     filled: Condvar,
 }
 

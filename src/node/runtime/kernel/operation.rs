@@ -36,7 +36,7 @@ pub(crate) enum Purpose {
     Connect(Key),
     /// A durable write of the log.
     Write(WriteToken),
-    /// An operation of a cold task (a background future). The key identifies its slot in `ColdIo`.
+    /// An operation that a background task (a *cold* task) waits for. The key identifies its slot in `ColdIo`.
     Cold(Key),
     /// Watching the eventfd through which other threads signal new messages in the shard's mailbox.
     Wake,

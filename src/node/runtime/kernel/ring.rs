@@ -8,8 +8,8 @@
 //!                            (the last completion also returns the operation)
 //! ```
 //!
-//! With io_uring, the kernel runs all operations, except that worker threads handle files if these go through the page
-//! cache. With epoll, sockets and timers use epoll, and worker threads run all file operations.
+//! With io_uring, the kernel runs the operations. The exception is buffered file I/O, which runs on worker threads.
+//! With epoll, sockets and timers use epoll, and worker threads run all file operations.
 //!
 //! Invariants:
 //! * An operation stays in `started` from its submission until its last completion. All memory that the kernel may
@@ -61,7 +61,9 @@ enum Backend {
 /// The I/O driver of one shard, and its operations in flight. Only the thread that created it may use it.
 pub(crate) struct Ring {
     backend: Backend,
+    /// The worker threads for file operations. `None` if `with_files` has started none.
     files: Option<FileThreads>,
+    /// The operations whose last completion has not been taken yet.
     started: Slots<StartedOperation>,
     buffer_count: usize,
 }

@@ -232,6 +232,7 @@ impl Uring {
         mem::forget(mem::replace(&mut self.buffers, empty));
     }
 
+    /// Returns the output of a successful completion. `number` is its result, and `buffer` the id of its buffer.
     fn output_of(
         &self,
         started: &StartedOperation,

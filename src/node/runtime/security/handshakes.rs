@@ -29,6 +29,7 @@ pub(crate) struct HandshakeStep {
     pub(crate) key: Key,
     /// The remote address, for log messages. The connection may already be closed when the result arrives.
     pub(crate) remote: String,
+    /// The TLS session of the connection. The result gives it back.
     pub(crate) stream: Stream,
     pub(crate) records: Vec<u8>,
     /// Whether this step starts a new handshake: the connection is incoming, and this node has not answered its first
@@ -54,7 +55,9 @@ pub(crate) struct StepResult {
 
 #[derive(Default)]
 struct Queues {
+    /// The steps of handshakes that are in progress, or that this node has dialed.
     begun: VecDeque<HandshakeStep>,
+    /// The steps for which `is_first_flight` is set.
     fresh: VecDeque<HandshakeStep>,
 }
 

@@ -24,9 +24,11 @@ use std::sync::Arc;
 #[doc(hidden)]
 pub struct Security {
     pub mode: SecurityMode,
+    /// The node's certificates and trusted certificate authorities.
     pub store: Arc<Store>,
     pub handshakes: Arc<HandshakeQueue>,
     pub(crate) plaintext_hosts: Arc<PlaintextHosts>,
+    /// The certificate names that have unlimited access.
     administrators: Vec<String>,
 }
 

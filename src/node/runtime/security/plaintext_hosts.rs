@@ -36,6 +36,7 @@ impl PlaintextHosts {
         PlaintextGuard(Arc::clone(self), key)
     }
 
+    /// Removes the expired entries, and returns the others.
     pub(crate) fn list(&self) -> Vec<PlainSpeaker> {
         let (mut table, now_ns) = (self.table(), BootClock.now_ns());
         // Other nodes stay connected all the time. So a node without a plaintext connection has switched to TLS, and is

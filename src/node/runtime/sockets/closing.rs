@@ -88,8 +88,8 @@ impl Network {
         }
     }
 
-    /// Reports the end of a connection. The shard is notified if the connection was established. `links`, which redials
-    /// other nodes, is notified if the connection was dialed or belonged to another node.
+    /// Reports the end of a connection. Notifies the shard if the connection was established. If the connection was to
+    /// a peer (a shard of another node), also notifies `links`, which schedules the next dial.
     ///
     /// Moves the connection to `Closing` unless it is `Closed`, so a repeated call reports nothing.
     pub(crate) fn notify_closed<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {

@@ -57,6 +57,7 @@ pub(crate) struct PartialHello {
     /// The peer that this node dialed, or `None` if this node accepted the connection.
     pub(crate) dialed: Option<PeerId>,
     bytes: [u8; HELLO_BYTES],
+    /// The number of bytes that have arrived.
     count: usize,
 }
 
@@ -105,6 +106,7 @@ pub(crate) struct Connection {
     /// `None` if this node dialed.
     pub(crate) remote: Option<SocketAddr>,
     pub(crate) phase: Phase,
+    /// Splits the received bytes into frames, and buffers an incomplete frame.
     pub(crate) splitter: Splitter,
     /// The timing of a client's incomplete frame.
     pub(crate) partial: PartialFrame,
@@ -115,14 +117,14 @@ pub(crate) struct Connection {
     /// The time until which the other side may read the queued bytes. It is set only after the other side has shut down
     /// its sending direction.
     pub(crate) half_close_deadline_ns: Option<u64>,
-    /// Whether the other side's table of nodes is still read while the connection closes. This applies to a node of
-    /// this cluster with which no peer connection came about.
+    /// Whether the other side's table of nodes is still read while the connection closes. It is set if the other side
+    /// is a node of this cluster, but no peer connection was established.
     pub(crate) accepts_introduction: bool,
     /// Whether the other side's hello shows that it supports frames with checksums.
     pub(crate) knows_checksums: bool,
     pub(crate) tls: Option<Box<TlsConnection>>,
-    /// Counts the connection as unencrypted while it exists. It is set if the node has TLS but this connection does
-    /// not.
+    /// A guard that counts this connection in the node's statistics of unencrypted connections. It is set when the
+    /// connection is established without TLS although the node has TLS.
     pub(crate) plaintext_guard: Option<Box<PlaintextGuard>>,
 }
 

@@ -38,8 +38,8 @@ impl Network {
         }
     }
 
-    /// Returns whether the connection has a certificate that is not valid for the host in the cluster's address for
-    /// `peer`.
+    /// Returns whether the connection has a certificate that is not valid for the host of `peer`. The host is taken
+    /// from the peer's address in the cluster.
     pub(crate) fn has_certificate_of_other_host(&self, key: Key, peer: PeerId) -> bool {
         let both = self.certificate(key).zip(self.links.address_of(peer));
         both.is_some_and(|(certificate, wanted)| !certificate.is_for(&wanted.address))
@@ -62,7 +62,8 @@ impl Network {
         );
     }
 
-    /// Refuses a connection with a hello that contains the error code, but reveals nothing about this node's identity.
+    /// Refuses a connection with a hello that contains the error code. That hello reveals nothing about this node's
+    /// identity.
     pub(crate) fn refuse_anonymously<C: Core>(
         &mut self,
         key: Key,

@@ -168,8 +168,9 @@ impl Network {
         ) {
             (Ok(()), Some(wanted)) => {
                 let mut hello = hello_validation::dialing_hello(&context.core.identity(), wanted);
-                // This connection goes to a node that a forced recovery has excluded from the cluster, to send it the
-                // table of nodes. Only that node's first shard accepts the table.
+                // This connection goes to a node that a forced recovery has excluded from the cluster. Its purpose is
+                // to send that node the cluster's list of members (the table of nodes), which only its first shard
+                // accepts.
                 if self.probes.should_send_table(wanted) {
                     hello.to_shard = ShardId::FIRST;
                 }

@@ -14,9 +14,11 @@ use std::os::fd::OwnedFd;
 pub(crate) struct Handover {
     pub(crate) to: ShardId,
     pub(crate) hello: Hello,
+    /// The sender's numbers of address changes and forced recoveries, from its hello.
     pub(crate) counts: Counts,
     /// The bytes received after the hello. A length above `HANDOVER_BYTES_MAX` means that too many have arrived.
     pub(crate) early_bytes: Vec<u8>,
+    /// Whether the cancellation of the socket's receive operation has been requested.
     pub(crate) is_cancelled: bool,
 }
 
@@ -34,7 +36,9 @@ impl Handover {
 pub(crate) struct HandedSocket {
     pub(crate) socket: OwnedFd,
     pub(crate) hello: Hello,
+    /// The sender's numbers of address changes and forced recoveries, from its hello.
     pub(crate) counts: Counts,
+    /// The bytes received after the hello.
     pub(crate) early_bytes: Vec<u8>,
     pub(crate) tls: Option<Box<TlsConnection>>,
 }

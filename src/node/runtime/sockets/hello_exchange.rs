@@ -1,12 +1,14 @@
 //! Handles the exchange of hellos, after which a connection belongs to a client or a peer, or is refused.
 //!
-//! The *hello* is the first message that each side sends. It names the sender's cluster, data directory
-//! (`incarnation`), process (boot id) and protocol versions, and the answering hello may carry a refusal code. A *peer*
-//! is a shard of another node. A *probe* is a connection that only checks which process answers at an address.
+//! * The *hello* is the first message that each side sends. It names the sender's cluster, data directory
+//!   (`incarnation`), process (boot id, in the field `life`) and protocol versions. The answering hello may carry a
+//!   refusal code.
+//! * A *peer* is a shard of another node.
+//! * A *probe* is a connection that only checks which process answers at an address.
 //!
 //! Two nodes of the same cluster may refuse each other because one has an outdated *table of nodes*, the cluster's list
-//! of members and addresses. They then exchange their tables before the connection closes, which is called an
-//! *introduction*.
+//! of members and addresses. They may then exchange their tables before the connection closes, which is called an
+//! *introduction*. `Hello::is_introduced` decides whether they do.
 
 use super::connection::Phase;
 use super::hello_validation::{self, RemoteKind};
@@ -77,8 +79,8 @@ impl Network {
         }
     }
 
-    /// Handles the answering hello of a peer that this shard has dialed. Some refusals need more than closing the
-    /// connection.
+    /// Handles the answering hello of a peer that this shard has dialed. Refusals because of TLS, a moved node or a
+    /// duplicate process are handled here. All other answers go to `on_hello_answer`.
     fn on_hello_of_dialed_peer<C: Core>(
         &mut self,
         key: Key,
@@ -191,8 +193,9 @@ impl Network {
                     }
                 });
                 if refusal.is_some() {
-                    // Echo the sender's counts of moves and recoveries. If the sender's count of moves has grown in the
-                    // meantime, it can then see that the refusal is outdated.
+                    // A hello counts how many times its node has moved to a new address, and how many forced recoveries
+                    // it knows. Echo the sender's counts. If the sender has moved again in the meantime, it can then
+                    // see that the refusal is outdated.
                     return self.send_and_close(key, &answer.encode_counted(refusal, counts));
                 }
                 let answer = answer.encode_counted(None, context.core.node_locations().counts);
@@ -223,7 +226,7 @@ impl Network {
         let reason = hello_validation::describe_refusal(code, hello, &me);
         let from = self.remote_label(key);
         // This node has not joined a cluster yet. The other nodes will either send it their cluster's data next, or log
-        // themselves that it does not belong to their cluster.
+        // the mismatch on their side.
         let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
         // A shard that has just started has yet to learn its peers from the node's first shard.
         let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
@@ -285,6 +288,7 @@ impl Network {
         }
     }
 
+    /// Sends the refusal `answer`, followed by an introduction if `is_introduced` is set, and closes the connection.
     fn refuse_hello<C: Core>(
         &mut self,
         key: Key,

@@ -59,12 +59,16 @@ pub(crate) struct Network {
     /// The sockets that wait to be handed over to other shards, each with its target.
     pub(crate) handovers: VecDeque<(ShardId, HandedSocket)>,
     pub(crate) connections: Slots<Connection>,
+    /// The outbox: a send queue for each connection.
     pub(crate) outgoing: Rc<RefCell<SendQueues>>,
+    /// The peers to be connected to, and when to dial each.
     pub(crate) links: PeerLinks,
+    /// The name lookups that have completed, and have not been handled yet.
     pub(crate) resolved: Rc<RefCell<VecDeque<LookupResult>>>,
     /// The times at which connections are checked, in ascending order. A check times out a hello, a graceful close, or
     /// a client's incomplete frame.
     pub(crate) deadlines: VecDeque<(u64, Key)>,
+    /// The number of connected clients, including operators.
     pub(crate) clients: usize,
     /// The total size of the incomplete frames of all clients.
     pub(crate) partial_bytes: usize,
@@ -75,6 +79,7 @@ pub(crate) struct Network {
     /// The number of receive operations started so far.
     pub(crate) receives: u64,
     pub(crate) limits: NetworkLimits,
+    /// The rate-limited log for warnings about connections.
     pub(crate) notices: NoticeLog,
     /// The shard's TLS state, or `None` if the node has no TLS.
     pub(crate) tls_context: Option<TlsContext>,
@@ -82,6 +87,7 @@ pub(crate) struct Network {
     pub(crate) tls_refusals: u64,
     /// The number of connections that were closed because of a damaged or invalid frame, or a damaged hello.
     pub(crate) broken_frames: u64,
+    /// The state of the test connections that check which process answers at an address.
     pub(super) probes: Probes,
 }
 
@@ -340,6 +346,7 @@ impl Network {
         self.connections.iter().map(|(key, _)| key).collect()
     }
 
+    /// Adds a connection and its send queue, and starts the timeout for its hello.
     pub(crate) fn open(&mut self, socket: OwnedFd, phase: Phase, now_ns: u64) -> Key {
         let key = self
             .connections

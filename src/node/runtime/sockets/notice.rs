@@ -1,7 +1,8 @@
 //! Logs warnings about connections, with rate limits so that remote hosts cannot flood the log.
 //!
-//! Each kind of warning is logged at most once a second, except through `log_always`. A warning that keeps recurring,
-//! such as the refusal of a node that keeps dialing, can also be logged at exponentially growing intervals.
+//! Each shard logs each kind of warning at most once a second, except through `log_always`. Some warnings keep
+//! recurring, such as the refusal of a node that keeps dialing. `log_unless_repeated` logs those at exponentially
+//! growing intervals.
 
 use crate::runtime::clock::NS_PER_SECOND;
 use margay_engine::codes::Code;
@@ -104,18 +105,21 @@ impl NoticeKind {
     }
 }
 
-/// The earliest time at which a kind of warning may be logged again, and the number of lines suppressed since it was
-/// last logged.
+/// The rate limit of one kind of warning.
 #[derive(Clone, Copy, Default)]
 struct RateLimit {
+    /// The earliest time at which this kind may be logged again.
     next_ns: u64,
+    /// The number of lines that were suppressed since this kind was last logged.
     suppressed: u64,
 }
 
 /// A line that was logged recently, and the time for which its repetitions are suppressed.
 struct RecentLine {
+    /// The text by which a repetition is recognised.
     key: String,
     logged_ns: u64,
+    /// How long after `logged_ns` repetitions are suppressed.
     pause_ns: u64,
 }
 

@@ -14,7 +14,8 @@
 //! Invariants:
 //! * A connection has at most one send in flight, so its bytes are sent in order.
 //! * The total *backlog* (bytes queued or being sent) of all clients is limited. Beyond the limit, the slowest reader
-//!   is disconnected. Before that, `has_capacity` applies backpressure, and the shard holds large responses back.
+//!   is disconnected. Before that, `has_capacity` applies backpressure: the shard replaces large responses with
+//!   refusals that make the client retry later.
 //! * The backlog of a peer is not limited here. It is reported to the shard, which limits it.
 
 use crate::runtime::kernel::operation::SendPart;
@@ -54,7 +55,9 @@ pub(crate) struct Queue {
     since_ns: u64,
     /// An empty buffer from an earlier send, kept for reuse.
     spare: Vec<u8>,
+    /// Whether the queue is listed in `DirtyQueues`.
     is_dirty: bool,
+    /// Whether to close the connection once its bytes have been sent.
     wants_close: bool,
     /// The state for adding checksums to frames, or `None` while frames are sent without checksums.
     checksums: Option<Checksums>,
@@ -136,14 +139,14 @@ impl Queue {
     }
 }
 
-/// The limit of each client is divided by this value while the total backlog of all clients exceeds half of its limit.
-/// This keeps slow readers from holding up the other clients.
+/// While the total backlog of all clients exceeds half of `clients_bytes_max`, each client may use only
+/// `client_bytes_max / CROWDED_DIVISOR`. This keeps slow readers from holding up the other clients.
 const CROWDED_DIVISOR: u64 = 8;
 
 /// The limits on the unsent bytes of clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BacklogLimits {
-    /// The limit for one client. Beyond it, the shard holds large responses back.
+    /// The limit for one client. Beyond it, `has_capacity` returns `false`.
     pub(crate) client_bytes_max: u64,
     /// The limit for all clients. Beyond it, the slowest reader is disconnected.
     pub(crate) clients_bytes_max: u64,
@@ -163,7 +166,9 @@ impl BacklogLimits {
 pub(crate) struct SendQueues {
     queues: Slots<Queue>,
     dirty: DirtyQueues,
+    /// The established connection of each peer.
     peers: BTreeMap<PeerId, Key>,
+    /// A new list of peers to connect to, which the network has not taken yet.
     wanted_peers: Option<Vec<PeerAddress>>,
     /// The messages that wait to be put into the mailboxes of this node's other shards, in order.
     siblings: BTreeMap<ShardId, VecDeque<SiblingMessage>>,
@@ -379,8 +384,8 @@ impl SendQueues {
     }
 }
 
-/// The queues that have changed since they were last flushed. Those of peers are flushed first, because commands wait
-/// for the messages between nodes.
+/// The queues that have changed since they were last flushed. The queues of peers are flushed first, because a client's
+/// command cannot commit until the nodes have exchanged their messages.
 #[derive(Default)]
 struct DirtyQueues {
     peers: VecDeque<Key>,

@@ -1,11 +1,11 @@
 //! Limits the memory and the time that clients can spend on incomplete frames.
 //!
 //! An incomplete frame takes memory before any request has been accepted, and any host may be able to connect as a
-//! client. So all incomplete frames share a memory limit, and each frame must keep making progress and complete within
-//! a time limit. A large frame on a slow link is still fine.
+//! client. So all incomplete frames share a memory limit. In addition, each frame must keep making progress, and must
+//! complete within a time limit. A large frame on a slow link is still fine.
 //!
-//! The checks are cheap. Each received piece only updates a byte count and timestamps, and a connection with an
-//! incomplete frame is checked only once per handshake timeout.
+//! The checks are cheap. Each received piece only updates a byte count and timestamps. The time limits are checked
+//! periodically, at intervals of `handshake_timeout_ns`.
 
 use super::connection::Phase;
 use super::network::{CoreContext, Network};

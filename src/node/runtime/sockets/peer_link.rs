@@ -54,13 +54,14 @@ enum State {
 
 /// The connection state and the dialing history of one peer.
 struct Link {
+    /// The peer's identity and its address in the cluster, which may be a host name.
     wanted: PeerAddress,
     state: State,
     back_off_ns: u64,
     /// The address of the current or latest attempt.
     dialed: Option<SocketAddr>,
-    /// The address at which the peer was last dialed successfully, or else the address that its name resolved to while
-    /// it was connected.
+    /// The socket address at which the peer was last dialed successfully. If there is none, it is the address that the
+    /// peer's name resolved to while the peer was connected.
     last: Option<SocketAddr>,
     /// Whether the peer has connected while its address was unknown, and the lookup of its name has yet to be started.
     lacks_address: bool,
@@ -103,6 +104,7 @@ pub(crate) enum LookupUse {
 /// The links to all peers of a shard.
 pub(crate) struct PeerLinks {
     links: BTreeMap<PeerId, Link>,
+    /// The state of the random generator for the jitter.
     jitter: u64,
 }
 
@@ -168,6 +170,7 @@ impl PeerLinks {
         self.take_due_of(None, now_ns)
     }
 
+    /// Returns the links to dial now, and marks their attempts as begun. Without `me`, only probes are due.
     fn take_due_of(&mut self, me: Option<NodeId>, now_ns: u64) -> Vec<DueDial> {
         let due = self.links.values_mut().filter(|link| {
             let State::Waiting { until_ns } = link.state else {

@@ -32,13 +32,19 @@ pub(super) fn is_probe(peer: PeerId) -> bool {
 /// The probing state of a shard, and the shard's list of real peers, to which the probes are added.
 #[derive(Debug, Default)]
 pub(super) struct Probes {
+    /// The real peers that the shard wants to be connected to.
     peers: Vec<PeerAddress>,
+    /// The addresses to probe, as last fetched from the shard.
     locations: NodeLocations,
-    /// The addresses that need no more probes. Either this process has answered at its own address, an unexpected node
-    /// has answered at another address, or `must_withhold_table` applies.
+    /// The addresses that need no more probes. An address is added in three cases:
+    ///
+    /// * This process has answered at its own address.
+    /// * An unexpected node has answered at the address of a given-up node.
+    /// * `must_withhold_table` applies.
     settled: Vec<PeerAddress>,
     /// The time until which dialing real peers waits for the first probe. It is `None` until that probe is scheduled.
     peers_wait_until_ns: Option<u64>,
+    /// The time at which `locations` is due to be fetched again.
     next_refresh_ns: u64,
 }
 
@@ -78,8 +84,9 @@ impl Probes {
 
     /// Returns whether `probed` is a given-up node that should be sent the table of nodes.
     ///
-    /// Returns `false` if this node was ever moved to another address. It could then be a copy on which a forced
-    /// recovery was rehearsed, and the real nodes would mistake it for their peer. Such a node only checks who answers.
+    /// Returns `false` if this node was ever moved to another address. This node could then be a copy on which an
+    /// operator has rehearsed a forced recovery. The real nodes would mistake it for their peer, and its table would
+    /// make them exit. So it only checks which process answers.
     pub(super) fn should_send_table(&self, probed: &PeerAddress) -> bool {
         self.locations.given_up.contains(probed) && !self.locations.is_moved
     }

@@ -11,8 +11,8 @@ use margay_wire::Hello;
 
 impl Network {
     /// Updates the links to match the peers (shards of other nodes) and probes that the shard currently wants. Closes
-    /// the connections that are no longer wanted, and those to processes that another process of the same node has
-    /// displaced.
+    /// the connections that are no longer wanted. Also closes the connection to a peer if another process has turned
+    /// out to be the real node.
     pub(super) fn refresh_links<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         let locations = context.core.node_locations();
         let moved_away = locations

@@ -20,8 +20,8 @@ pub(crate) struct TlsConnection {
     pub(crate) stream: Option<Stream>,
     /// The certificate of the other side. It is `None` until the handshake is complete.
     pub(crate) remote: Option<Certificate>,
-    /// The epoch of the credentials with which the connection was last verified. The epoch increases whenever a
-    /// certificate authority is removed.
+    /// The epoch of this node's credentials when the connection was last verified. The *epoch* is a counter that
+    /// increases whenever a certificate authority is removed.
     pub(crate) epoch: u64,
     /// The received bytes that wait for the next handshake step.
     pub(crate) waiting: Vec<u8>,
@@ -34,8 +34,9 @@ pub(crate) struct TlsConnection {
     pub(crate) sealed_bytes: usize,
 }
 
-/// The bytes that a TLS record adds to its payload. `RECORD_BYTES` is the largest payload of a record.
+/// The bytes that a TLS record adds to its payload.
 const RECORD_OVERHEAD_BYTES: usize = 22;
+/// The largest payload of a TLS record.
 const RECORD_BYTES: usize = 16 << 10;
 
 impl TlsConnection {
@@ -60,6 +61,7 @@ impl TlsConnection {
 /// The TLS state that all connections of a shard share.
 pub(crate) struct TlsContext {
     pub(crate) security: Arc<Security>,
+    /// The callback with which the handshake thread returns a result to this shard.
     pub(super) reply: ReplyFn,
     /// The peers (shards of other nodes) that are dialed without TLS at the next attempt.
     pub(super) plaintext_peers: BTreeSet<PeerId>,

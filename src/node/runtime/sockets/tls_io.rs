@@ -32,8 +32,8 @@ use margay_wire::hello::MAGIC;
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// The size that separates a TLS `HelloRetryRequest`, which is shorter, from an answer with a certificate, which is
-/// longer.
+/// The size up to which a reply in a handshake is taken for a TLS `HelloRetryRequest`. A real answer contains a
+/// certificate, and is longer.
 ///
 /// The handshake thread gives priority to handshakes that have been answered. A retry request is cheap to provoke, so
 /// it must not earn an unknown host that priority.
@@ -44,6 +44,7 @@ impl Network {
         self.connections.find_mut(key)?.tls.as_deref_mut()
     }
 
+    /// Returns the peer that this node has dialed on the connection, as long as the peer's hello is awaited.
     fn dialed(&self, key: Key) -> Option<PeerId> {
         let Phase::AwaitingHello(PartialHello { dialed, .. }) = self.connections.find(key)?.phase
         else {
@@ -80,6 +81,7 @@ impl Network {
         }
     }
 
+    /// Queues handshake records, which are sent without being encrypted again.
     fn append_sealed(&mut self, key: Key, records: &[u8]) {
         if let Some(tls) = self.tls(key).filter(|_| !records.is_empty()) {
             tls.sealed_bytes += records.len();
@@ -196,8 +198,9 @@ impl Network {
             return;
         };
         let records = std::mem::take(&mut tls.waiting);
-        // First flights have a lower priority. A step counts as a first flight until it has been answered, or else an
-        // unknown host could gain priority by sending its first flight in two pieces.
+        // The first messages of an incoming handshake (its first flight) have a lower priority. A step counts as a
+        // first flight until this node has answered. Otherwise an unknown host could gain priority by sending its first
+        // flight in two pieces.
         let is_first_flight = !is_dialed && !tls.is_answered;
         let tls_context = self.tls_context.as_ref().expect("the node has TLS");
         tls_context.security.handshakes.push(HandshakeStep {

@@ -39,6 +39,7 @@ impl Fix {
     }
 }
 
+/// Returns the writes that would meet the expectation, or `None` if a person must act.
 fn writes(host: &InspectedHost, expectation: &Expectation) -> Option<Vec<(String, String)>> {
     let (root, cores) = (&host.root, &host.cores);
     let inside = |folders: Vec<String>, name: &str| -> Vec<String> {

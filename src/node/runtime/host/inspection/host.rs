@@ -12,10 +12,12 @@ use crate::runtime::host::resource_limits::{ProcessLimits, descriptor_shares_res
 use crate::runtime::host::root::{HostRoot, Reading, format_error};
 use std::path::PathBuf;
 
-/// The parts of a host that a node would use, and the results of the probes for facts that cannot be read from a file.
+/// The parts of a host that a node would use. It also holds the results of probes, for the facts that no kernel file
+/// shows.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct InspectedHost {
+    /// The folder below which `/proc` and `/sys` are read.
     pub root: HostRoot,
     /// The cores that shards may run on.
     pub cores: Vec<usize>,
@@ -32,8 +34,8 @@ pub struct InspectedHost {
     pub log_space: Option<Result<(), String>>,
     /// The number of file descriptors that are reserved for threads other than the shards.
     pub reserved_descriptors: usize,
-    /// The facts without which the node would not start with its settings. Their checks are critical, whatever severity
-    /// the profile gives them.
+    /// The facts that must be as expected for the node to start with its settings. Their checks are critical, whatever
+    /// severity the profile gives them.
     pub required: Vec<Fact>,
 }
 
@@ -142,6 +144,7 @@ impl InspectedHost {
         file_systems(directory).into_iter().map(mount).collect()
     }
 
+    /// Returns, for each device, whether all cores of the shards are on its NUMA node.
     fn locality(&self, devices: &[String]) -> Reading {
         read_each(devices, |device| {
             is_numa_local(&self.root, &self.cores, device).map(yes_or_no)

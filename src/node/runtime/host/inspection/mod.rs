@@ -1,4 +1,5 @@
-//! Reads the properties of a host that tuning profiles have expectations about, and suggests fixes. It changes nothing.
+//! Reads the properties of a host, so that they can be compared with the values that a tuning profile expects. Also
+//! suggests fixes, but changes nothing.
 //!
 //! All kernel files are read relative to a root folder, so that tests can supply a fake host. A value that cannot be
 //! read is reported as unknown, with the reason. No default is substituted, because a container that hides `/sys` must

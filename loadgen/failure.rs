@@ -22,9 +22,9 @@ pub(crate) enum Exit {
     Usage = 2,
     /// This host or installation lacks something that the run needs.
     Configuration = 3,
-    /// The cluster was not reached in time, or the run was stopped.
+    /// The cluster was not reached or did not answer in time, one of its nodes exited, or the run was stopped.
     NotReached = 4,
-    /// The cluster refused a request.
+    /// The cluster refused a request, or is unfit for the load. For example, the keyspace runs another state machine.
     Refused = 5,
     /// It is unknown whether the cluster executed a request.
     OutcomeUnknown = 6,

@@ -1,7 +1,7 @@
-//! The load generator: puts a cluster under load, checks every response and measures latencies.
+//! The load generator: puts a cluster under load, checks the responses and measures latencies.
 //!
 //! The load is either a *closed loop*, in which a client sends its next operation when an earlier one is answered, or
-//! an *open loop*, in which operations are sent on a schedule regardless of the responses. The modules are:
+//! an *open loop*, in which operations are sent on a schedule regardless of the responses. The main modules are:
 //!
 //! ```text
 //!   run ──> servers     spawns a cluster or connects to one, and waits until every group has a leader
@@ -24,8 +24,9 @@
 //!
 //! The generator keeps these invariants:
 //!
-//! * It computes the expected response to each command from the commands that it has sent. A command that was lost,
-//!   applied twice or reordered is therefore revealed by the next response.
+//! * On the default state machine, `bench`, it computes the expected response to each command from the commands that it
+//!   has sent. In a checked run, the next response therefore reveals a command that was lost, applied twice or
+//!   reordered. `checks` has the rules for the other state machines.
 //! * In an open loop, latency counts from the scheduled time of an operation, so a stalled cluster cannot hide its
 //!   delay by holding up the sends.
 

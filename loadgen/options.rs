@@ -24,8 +24,8 @@ use std::time::Duration;
 /// The default number of nodes to start if no endpoint is given.
 const SPAWN_DEFAULT: u16 = 3;
 
-/// The cap on the default number of connections per shard. With more threads than this, the number of threads is the
-/// cap.
+/// By default, there is one connection to each shard per client, but at most this many. If the generator has more
+/// threads than this, the number of threads is the limit.
 const CONNECTIONS_DEFAULT_MAX: u16 = 8;
 
 /// The options of `run` that `sweep` and `tune` inherit, but reject and hide from their help.

@@ -4,9 +4,11 @@
 //!   floor ──> cluster ready ──> totals before ──> load ──> totals after ──> replicas agree ──> report
 //! ```
 //!
-//! The *floor* is the latency of the disk and the network without Margay. A group's *total* is the number of commands
-//! that its `bench` state machine has counted. The total must grow by exactly the number of commands that the
-//! generator's sessions counted.
+//! The *floor* is the latency of the disk and the network without Margay. It is measured only if the nodes are started
+//! for the run.
+//!
+//! The totals are read only in a checked run on the state machine `bench`. A group's *total* is the number of commands
+//! that it has applied. It must grow by exactly the number of commands that the generator's sessions counted.
 //!
 //! Nodes that were started for the run are killed and their data is removed when the `Cluster` is dropped, which also
 //! happens after a failure.
@@ -179,8 +181,8 @@ pub(crate) fn prepare(
     let host = Host::of(Some(processes.directory()));
     let version = processes.version().unwrap_or_default();
     print_header(console, &version, &host);
-    // Measure the floor before the nodes start, so that they do not use the disk at the same time. `tune`, which sets
-    // `parent`, skips this because it has no time for it in each of its runs.
+    // Measure the floor before the nodes start, so that they do not use the disk at the same time. The subcommand
+    // `tune`, which alone sets `nodes.parent`, skips the measurement to save time.
     let has_floor = options.nodes.parent.is_none();
     let floor = has_floor
         .then(|| measure_summary(processes.directory()))

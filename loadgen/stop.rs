@@ -76,7 +76,7 @@ impl StopFlag {
 }
 
 /// Makes SIGINT and SIGTERM exit the process if it has pid 1, as in a container. The kernel drops these signals for pid
-/// 1 unless it has a handler. Needed by a subcommand that uses no `StopFlag`.
+/// 1 unless it has a handler. `loadgen floor` needs this, because it does not call `StopFlag::on_signals`.
 pub(crate) fn exit_on_signal_as_init() {
     if rustix::process::getpid().is_init() {
         for signal in [SIGINT, SIGTERM] {

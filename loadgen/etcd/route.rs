@@ -1,8 +1,8 @@
 //! Holds the settings for connecting to one cluster through etcd's API: the addresses, the TLS configuration and the
 //! user.
 //!
-//! The TLS configuration of Margay's own clients cannot be reused here, because etcd may accept clients without a
-//! certificate, and requires ALPN.
+//! The TLS configuration of Margay's own clients is not reused, because a client of etcd may have no certificate. The
+//! caller adds the ALPN protocol when it connects.
 
 use crate::failure::Failure;
 use crate::plan::etcd::{Endpoint, TlsFiles};
@@ -17,6 +17,7 @@ pub(super) struct Route {
     /// The addresses of the cluster's endpoints. Never empty.
     pub(super) addresses: Vec<String>,
     pub(super) tls: Option<Arc<ClientConfig>>,
+    /// The name and the password with which to log in.
     pub(super) user: Option<(String, String)>,
 }
 

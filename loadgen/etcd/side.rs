@@ -24,8 +24,11 @@ pub(super) struct Side<'a> {
     console: Console,
     stop: &'a StopFlag,
     version: String,
+    /// The record of the writes and answers, against which `--check` verifies the cluster.
     ledger: Ledger,
+    /// Stops the load before the store comes too close to its quota.
     quota_guard: QuotaGuard,
+    /// The report of each round so far.
     pub(super) reports: Vec<Report>,
     /// The number of answers that `--check` has verified. `None` until the final check has passed.
     pub(super) checked: Option<u64>,
@@ -84,6 +87,7 @@ impl<'a> Side<'a> {
         &self.route.addresses[0]
     }
 
+    /// Gives each key a value. Does nothing for `--op lease`.
     pub(super) fn fill(&mut self, options: &Etcd) -> Result<(), Failure> {
         if options.op == Op::Lease {
             return Ok(());
@@ -169,6 +173,7 @@ impl<'a> Side<'a> {
         Ok(())
     }
 
+    /// Opens new connections to the cluster, and returns the driver that sends calls on them.
     fn calls<'b>(&'b mut self, options: &'b Etcd) -> Result<CallDriver<'b>, Failure> {
         CallDriver::connect(
             options,

@@ -39,6 +39,7 @@ pub(crate) struct Disk {
 /// One line of `/proc/self/mountinfo`.
 #[derive(Debug, PartialEq, Eq)]
 struct Mount {
+    /// The device number, as `major:minor`.
     device: String,
     point: PathBuf,
     file_system: String,
@@ -120,6 +121,7 @@ fn queue_of(device: &str) -> Option<PathBuf> {
         .find(|queue| queue.is_dir())
 }
 
+/// Returns the value of the first line of `cpuinfo` with the key `name`, unless that value is empty.
 fn value(cpuinfo: &str, name: &str) -> Option<String> {
     let found = cpuinfo.lines().find_map(|line| {
         let (key, value) = line.split_once(':')?;

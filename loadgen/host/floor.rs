@@ -1,9 +1,9 @@
-//! Measures the latency of the disk and the network without Margay. The result is the *floor*: no replicated write can
-//! be faster on this host.
+//! Measures the latency of the disk and the network without Margay. The result is the *floor*: an estimate of the least
+//! time that a durable, replicated write needs on this host.
 //!
-//! * The disk is measured with synchronous writes by 1 and by 16 threads, with direct I/O if the file system supports
-//!   it. The whole file is written once beforehand, because the first write to an extent also changes metadata, even if
-//!   the extent is already allocated.
+//! * The disk is measured with synchronous writes to a temporary file, by 1 and by 16 threads. They use direct I/O if
+//!   the file system supports it. The whole file is written once beforehand, because the first write to an extent also
+//!   changes metadata, even if the extent is already allocated.
 //! * The network is measured with round trips of a small message over loopback.
 //!
 //! The file is removed afterwards, even after an error.
@@ -68,6 +68,7 @@ pub(crate) struct FloorSummary {
 struct FloorReport {
     schema: u32,
     host: Host,
+    /// How the writes were issued, in words.
     driver: &'static str,
     sync_writes: Vec<WriteRow>,
     round_trip_us_p50: f64,

@@ -62,8 +62,11 @@ pub(crate) struct Latencies {
 /// The histograms and counters of one kind of operation, for the current second and for the whole run.
 #[derive(Debug)]
 struct KindRecorder {
+    /// The latencies of the current second.
     second: Histogram<u64>,
+    /// The latencies of all earlier seconds together.
     total: Histogram<u64>,
+    /// The latencies of each earlier second, as one interval per second.
     log: IntervalLog,
     /// The number of answered operations, including `warmup_count`.
     done_count: u64,
@@ -112,8 +115,9 @@ impl KindRecorder {
         self.done_count - self.done_before
     }
 
-    /// Adds interval `number` of another recorder to the current second, and returns the interval's length in
-    /// nanoseconds. Returns `None` if there is no such interval.
+    /// Adds interval `number` of `other` to the current second, and returns the interval's length in nanoseconds. An
+    /// *interval* is one entry of the log: a second, or the partial second at the end. Returns `None` if there is no
+    /// such interval.
     fn add_interval(&mut self, other: &Self, number: usize) -> Option<u64> {
         let (counts, length_ns) = other.log.interval(number)?;
         self.second.add(counts).expect("both have the same bounds");
@@ -260,6 +264,7 @@ impl Recorder {
         self.reads.end_interval(offset_ns, length_ns);
     }
 
+    /// Adds the summary of the current second to `seconds`, and ends its interval in the logs.
     fn end_second(&mut self, length_ns: u64) {
         self.seconds.push(SecondSummary {
             second: self.seconds.len() as u64 + 1,

@@ -27,6 +27,7 @@ struct Interval {
     /// The start of the interval, counted from the start of the log.
     offset: Duration,
     length: Duration,
+    /// The histogram, serialised in the uncompressed V2 format.
     counts: Vec<u8>,
 }
 

@@ -20,7 +20,8 @@ use hdrhistogram::Histogram;
 /// A send counts as late if it leaves more than this long after its scheduled time, whatever the reason.
 const LATE_NS: u64 = 1_000_000;
 
-/// The highest ratio of lateness to latency in a valid run. Both are taken at the 99th percentile.
+/// The highest ratio of lateness to latency in a valid run. The lateness and the latency are each taken at their 99th
+/// percentile.
 pub(crate) const LATENESS_SHARE_MAX: f64 = 0.1;
 
 /// The highest share of sends that may remain unsent in a valid run. With a higher share, the 99th percentile would
@@ -31,6 +32,7 @@ const UNSENT_SHARE_MAX: f64 = 0.01;
 #[derive(Debug)]
 pub(crate) struct Lateness {
     histogram: Histogram<u64>,
+    /// Sends that are scheduled before this time are ignored.
     from_ns: u64,
     late_count: u64,
     waited_count: u64,
@@ -55,6 +57,7 @@ pub(crate) struct Punctuality {
 /// The scheduled time and the ready time of a send that has not left yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Departure {
+    /// The scheduled time.
     pub(crate) intended_ns: u64,
     /// The time from which a client could accept the send. It equals `intended_ns` if a client was free by then.
     pub(crate) ready_ns: u64,
@@ -132,8 +135,8 @@ impl Punctuality {
         least.is_some_and(|latency| self.late_us_p99 <= latency * LATENESS_SHARE_MAX)
     }
 
-    /// Returns whether the unsent operations are at most `UNSENT_SHARE_MAX` of the unsent and answered operations
-    /// together.
+    /// Returns whether few enough operations remained unsent: `unsent / (unsent + answered)` is at most
+    /// `UNSENT_SHARE_MAX`.
     pub(crate) fn is_complete_for(&self, answered_count: u64) -> bool {
         let due_count = (self.unsent_count + answered_count) as f64;
         self.unsent_count as f64 <= due_count * UNSENT_SHARE_MAX

@@ -1,9 +1,13 @@
 //! Tracks the operations that each simulated client has in flight, and checks and records their answers.
 //!
 //! Each client has one session with a Raft group. The commands of a session complete in the order in which they were
-//! issued, so a queue of start times per client is enough to compute their latencies. The default state machine,
-//! `bench`, answers with the count and a running hash of the session's commands. A `Chain` per client computes the
-//! expected values. `bench` also reports the *total*: the number of commands of all sessions in the group.
+//! issued, so a queue of start times per client is enough to compute their latencies.
+//!
+//! The default state machine, `bench`, answers a command with three numbers:
+//!
+//! * the count of the session's commands;
+//! * a running hash of the session's commands;
+//! * the *total*, which counts the commands of all sessions in the group.
 //!
 //! In a closed loop, where an answer triggers the next operation, latency counts from the time at which the operation
 //! was issued. In an open loop, where operations follow a schedule, it counts from the scheduled time.
@@ -25,15 +29,18 @@ use std::collections::{BTreeMap, VecDeque};
 /// One client, with its session in one group.
 #[derive(Debug)]
 pub(crate) struct ClientState {
+    /// The client library's handle for the session.
     pub(crate) key: SessionKey,
     pub(crate) group: GroupId,
     /// The id of the session; `None` until it is open.
     pub(crate) session: Option<SessionId>,
     /// For each command in flight, oldest first, the time from which its latency counts.
     writes_ns: VecDeque<u64>,
+    /// The number of reads in flight.
     reads: usize,
     /// The number of commands issued so far, which is also the sequence number of the last one.
     issued: u64,
+    /// The count and the hash that `bench` must report for this session.
     chain: Chain,
     /// The highest log index that this client has recorded from an answer.
     seen: Index,
@@ -46,8 +53,9 @@ struct PendingRead {
     issued_ns: u64,
     /// The number of the session's commands that were complete when the read was issued.
     completed: u64,
-    /// The newest state of the group that any client of this thread had seen when the read was issued.
+    /// The group's newest total, with its log index, that any client of this thread had seen when the read was issued.
     seen: ObservedTotal,
+    /// The key that is read. Used only on `map` and `kv`.
     key_read: KeyRead,
 }
 
@@ -88,16 +96,20 @@ pub(crate) struct ClientStates {
     pub(crate) lost: Vec<usize>,
     /// The clients whose session has opened since the worker last emptied this list.
     pub(crate) opened: Vec<usize>,
+    /// The number of sessions that are open.
     pub(crate) open_count: usize,
+    /// The index in `clients` for each slot of a `SessionKey`.
     by_slot: Vec<usize>,
+    /// The reads in flight, indexed by the slot of their `QueryKey`.
     reads: Vec<Option<PendingRead>>,
+    /// Whether a read on `bench` asks for its session's count, and not for the group's total.
     reads_session: bool,
-    /// Whether a read of a group's total must reflect everything that any client of this thread had seen before the
-    /// read.
+    /// Whether a read of a group's total must be at least as new as `PendingRead::seen`.
     requires_newest: bool,
-    /// The newest state of each group that any client of this thread has seen. It is maintained only if clients read
-    /// totals.
+    /// The newest total of each group, with its log index, that any client of this thread has seen. It is maintained
+    /// only if clients read totals.
     group_seen: BTreeMap<GroupId, ObservedTotal>,
+    /// The failure of the first session that could not be opened.
     refused: Option<Failure>,
     scratch: Vec<u8>,
 }
@@ -200,6 +212,7 @@ impl ClientStates {
         self.register_slot(client);
     }
 
+    /// Records in `by_slot` that the slot of the client's session key belongs to this client.
     fn register_slot(&mut self, client: usize) {
         let slot = self.clients[client].key.slot();
         if self.by_slot.len() <= slot {
@@ -430,6 +443,8 @@ impl ClientStates {
         self.record(Kind::Read, (read.issued_ns, now_ns));
     }
 
+    /// Handles the `result` of a put or read on `map` or `kv`: records the latency of a success, and otherwise counts
+    /// an error. `times_ns` has the start and the end of the operation.
     fn on_key(
         &mut self,
         kind: Kind,

@@ -27,8 +27,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The longest pause of the coordinator. The `RunBarrier` wakes it earlier when the state of the run changes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The measurements of a run, and its `RunTally`. The outer error means that the run failed before anything was
-/// measured. A later failure replaces only the tally, so that the measurements can still be reported.
+/// The measurements of a run, and the counts for its final check (`RunTally`). The outer error means that the run
+/// failed before anything was measured. A later failure replaces only the tally, so that the measurements can still be
+/// reported.
 type DriveResult<Results> = Result<(Results, Result<RunTally, Failure>), Failure>;
 
 /// Fails the run if the thread that holds this guard panics. Otherwise the other threads would wait for that thread
@@ -84,8 +85,8 @@ pub(crate) fn drive(
 /// Divides the load among the threads. Clients are assigned to groups round-robin across all threads, so each group
 /// gets as many clients as it would with one thread.
 fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
-    // The leaders are needed only for the check that sends commands twice. A run that is not checked skips the lookup,
-    // because asking a node that is down takes seconds.
+    // Some commands are sent a second time in a checked run, and only that needs the leaders. A run that is not checked
+    // skips the lookup, because asking a node that is down takes seconds.
     let leaders = options.is_checked().then(|| cluster.leaders());
     let members = |group| Members {
         leader: leaders.as_ref().and_then(|it| it.get(&group).copied()),
@@ -109,6 +110,7 @@ fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
     (0..options.threads).map(assignment).collect()
 }
 
+/// Runs one worker thread from start to end.
 fn work(
     assignment: &Assignment,
     console: Console,

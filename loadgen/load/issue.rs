@@ -20,7 +20,7 @@ use margay_machine::{Command, CommandHeader, Encode, Query};
 use margay_resources::bench::{Append, Bench, Mine, Total};
 use margay_types::{Index, OperationId, SequenceNumber};
 
-/// One in every `REPEAT_EVERY` commands of a thread is sent twice.
+/// In a checked run on `bench`, one in every `REPEAT_EVERY` commands of a thread is sent twice.
 const REPEAT_EVERY: u64 = 1_000;
 
 /// The position of the repeated command within each `REPEAT_EVERY` commands. It is not the first, because the session
@@ -65,6 +65,7 @@ impl Worker<'_> {
         }
     }
 
+    /// Issues the operations of an open loop that are due, as far as clients can accept them.
     fn pace(&mut self, pacer: &mut Pacer, now_ns: u64) -> Result<(), QueueFull> {
         for client in self.states.free.drain(..) {
             pacer.on_client_ready(client, now_ns);

@@ -39,7 +39,8 @@ pub(crate) enum Phase {
     Verify,
 }
 
-/// A read that is in flight: the number of its key, and the oldest version that it may return.
+/// A read that is in flight: the number of its key, and the oldest version of the key that the read may return. The
+/// state machine gives a key a higher version with each put.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyRead {
     key: u32,
@@ -67,7 +68,9 @@ pub(crate) struct KeyLoad {
     /// The number of this thread, and the total number of threads.
     threads: (u32, u32),
     names: KeyNames,
+    /// Generates the value that belongs to a stamp.
     values: Workload,
+    /// What the answers have shown about each key, indexed by the key's number.
     versions: Vec<KeyVersions>,
     group_keys: Vec<GroupKeys>,
     /// For each client, the index of its share, and the stamps of its puts in flight, oldest first.
@@ -231,6 +234,7 @@ impl KeyLoad {
         self.count(read.key, checked)
     }
 
+    /// Counts the `result` of an operation as a success or a failure, and adds the key's name to a violation.
     fn count(
         &mut self,
         key: u32,

@@ -153,8 +153,9 @@ impl ThreadTimes {
         ])
     }
 
-    /// Returns the running time and the waiting time since this sample, as fractions of `elapsed_s`. Each is a vector,
-    /// to match the fields of [`Measurement`]. A vector has one element, or none if the time is unknown.
+    /// Returns the running time and the waiting time since this sample, as fractions of `elapsed_s`. Each fraction is
+    /// in a vector of one element, to match the fields of [`Measurement`]. The vector is empty if the fraction is
+    /// unknown.
     pub(crate) fn shares_of(&self, elapsed_s: f64) -> [Vec<f64>; 2] {
         let now = Self::now();
         let times =

@@ -25,8 +25,8 @@ use crate::plan::schedule::Schedule;
 use crate::plan::workload::{Kind, Workload};
 use std::collections::VecDeque;
 
-/// The maximum number of sends that may wait for a ready client, which is a few seconds of load at the highest rate. A
-/// cluster that is this far behind does not recover, and its latencies would only reflect the length of the run.
+/// The maximum number of sends that may wait for a ready client: about four seconds of load at a million sends per
+/// second. If a cluster is this far behind, its latencies would only reflect the length of the run.
 pub(crate) const QUEUE_MAX: usize = 1 << 22;
 
 /// Without `--patience`, queued sends are given up this long after the end of the schedule. Otherwise, the backlog of
@@ -65,8 +65,9 @@ pub(crate) struct Pacer {
     is_waiting: bool,
     /// The time at which a client last became ready while `is_waiting` was set.
     ready_since_ns: u64,
-    /// The time of the last call to `on_time` that found the queue empty. If a send was due before this time, the delay
-    /// until this time was the generator's fault, not the cluster's.
+    /// The time of the last call to `on_time` that found the queue empty. A send that was due earlier could not leave
+    /// before this time, because the generator had not noticed it yet. That delay is the generator's fault, not the
+    /// cluster's.
     woke_ns: u64,
     /// The sends that were given up, and that the caller has not taken yet.
     given_up: Vec<ScheduledSend>,

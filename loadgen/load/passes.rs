@@ -1,5 +1,5 @@
-//! Runs the passes in which a worker thread visits each of its keys once. They fill the keys before the load and read
-//! them back afterwards, and are not measured.
+//! Runs the *passes* of a load on `map` or `kv`. In a pass, a worker thread visits each of its keys once, without
+//! measuring. One pass fills the keys before the load. In a checked run, another reads them back afterwards.
 
 use crate::failure::{Exit, Failure};
 use crate::load::keys::{KeyLoad, Phase};

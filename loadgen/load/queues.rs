@@ -21,7 +21,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-/// The lease on a taken item, after which the queue would deliver the item again. It is longer than any injected fault.
+/// The lease on a taken item, after which the queue would deliver the item again. It is a whole day, so that it does
+/// not expire during an injected fault.
 const LEASE: Duration = Duration::from_secs(24 * 3_600);
 
 const BAD_OUTPUT: Violation = Violation::new("an output is not valid", None);
@@ -29,8 +30,11 @@ const BAD_OUTPUT: Violation = Violation::new("an output is not valid", None);
 /// A command that is in flight.
 #[derive(Debug)]
 enum Step {
+    /// Pushes the items with these numbers.
     Push(Range<u64>),
+    /// Asks for this many items.
     Take(u32),
+    /// Acknowledges the items with these numbers.
     Acknowledge(Vec<u64>),
     Delete,
 }
@@ -58,9 +62,11 @@ struct Queue {
 #[derive(Debug)]
 pub(crate) struct QueueLoad {
     pub(crate) phase: Phase,
+    /// The name of the thread's queue, which is the same in each group.
     name: String,
+    /// The number of items per push, and the most that a take asks for.
     batch: u32,
-    /// The number of outstanding items in one queue at which clients take instead of push.
+    /// Clients take instead of push once a queue has this many outstanding items.
     outstanding: usize,
     workload: Workload,
     queues: BTreeMap<GroupId, Queue>,
@@ -100,6 +106,7 @@ impl QueueLoad {
         is_issued
     }
 
+    /// Submits the next command for the queue of `group`, and returns it. Returns `None` if nothing was submitted.
     fn try_step(&mut self, group: GroupId, to: (&mut Protocol, SessionKey)) -> Option<Step> {
         let queue = self.queues.get_mut(&group)?;
         if let Some(taken) = queue.taken.front() {

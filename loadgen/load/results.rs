@@ -28,15 +28,17 @@ pub(crate) struct LoadResult {
     /// The start of the measured time, since the Unix epoch.
     started: Duration,
     server_cpu: Option<Duration>,
+    /// The processor time of the generator.
     client_cpu: Option<Duration>,
     pub(crate) server_resident_bytes_max: Option<u64>,
     /// How many bytes all nodes wrote to their disks.
     server_written_bytes: Option<u64>,
-    /// The fractions of the host's processor time that were busy, and that were stolen by the hypervisor.
+    /// The utilisation of the cores that the generator may run on, and the fraction of their time that the hypervisor
+    /// stole.
     cores: Option<(f64, f64)>,
     pub(crate) faults: Vec<InjectedFault>,
-    /// The time that sampled commands spent in each stage of a write. It is summed over the nodes that reported it both
-    /// at the start and at the end of the measured time.
+    /// The time that sampled commands spent in each stage of a write, summed over the nodes. A node counts only if it
+    /// reported these times at the start and also at the end of the measured time.
     pub(crate) times: CommandTimes,
 }
 

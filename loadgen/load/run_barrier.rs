@@ -16,6 +16,7 @@ const START_DELAY_NS: u64 = 5_000_000;
 /// it in every iteration of their event loops.
 #[derive(Debug)]
 pub(crate) struct RunBarrier {
+    /// The number of workers that have not called `on_ready` yet.
     unready_count: AtomicU16,
     measuring_count: AtomicU16,
     begin_ns: OnceLock<u64>,
@@ -57,12 +58,13 @@ impl RunBarrier {
         self.coordinator.unpark();
     }
 
+    /// Returns whether all workers have finished measuring.
     pub(crate) fn is_measured(&self) -> bool {
         self.measuring_count.load(Ordering::Acquire) == 0
     }
 
-    /// Fails the run for all threads. Returns the first failure of the run, which may not be this one, because later
-    /// failures are mostly its consequences.
+    /// Fails the run for all threads. Returns the first failure of the run, which may be an earlier one than `failure`.
+    /// Later failures are dropped, because they are mostly consequences of the first.
     pub(crate) fn fail(&self, failure: Failure) -> Failure {
         let first = self.failure.get_or_init(|| failure);
         self.coordinator.unpark();

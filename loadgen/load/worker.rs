@@ -80,11 +80,13 @@ pub(crate) struct Worker<'a> {
     pub(crate) repeater: Option<Repeater>,
     /// The schedule of an open loop. Set when the warm-up starts.
     pub(crate) pacer: Option<Pacer>,
+    /// The number of commands issued to `bench`. It determines which commands are repeated.
     pub(crate) issued_count: u64,
+    /// Whether a closed loop issues new operations when answers arrive.
     pub(crate) is_issuing: bool,
-    /// The time at which the last turn finished waiting for input. It is used to detect stalls, whose lengths add up in
-    /// `stalled_ns`.
+    /// The time at which the last turn finished waiting for input. It is used to detect stalls.
     turned_ns: u64,
+    /// The total length of the stalls since the start of the measured time.
     pub(crate) stalled_ns: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Parses and evaluates the values of `--fail-if` and `--slo`, which set limits for the results of a run.
+//! Parses and evaluates the values of `--fail-if` and `--slo`, which set limits for the results of a run. Also defines
+//! the quantities that `--metrics` can name.
 
 use margay_client::input::{rate, time};
 use std::str::FromStr;

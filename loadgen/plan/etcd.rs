@@ -51,6 +51,7 @@ pub(crate) struct Endpoint {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TlsFiles {
+    /// The certificates of the trusted certificate authorities.
     pub(crate) authorities: PathBuf,
     /// The generator's client certificate and its private key.
     pub(crate) client_identity: Option<(PathBuf, PathBuf)>,

@@ -10,6 +10,7 @@ use std::time::Duration;
 pub(crate) struct Fault {
     /// When the fault is due, counted from the end of the warm-up.
     pub(crate) at: Duration,
+    /// The action as the user wrote it, such as `kill-leader`.
     pub(crate) name: &'static str,
     pub(crate) kind: FaultKind,
     pub(crate) victim: Victim,

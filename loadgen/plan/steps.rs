@@ -1,5 +1,7 @@
-//! The options of a sweep, which measures at rising rates. They say which rates are tried, and which latencies a rate
-//! must meet to *hold* (to pass). The *knee* is the highest rate that holds.
+//! The options of a sweep, which measures at rising rates. They say which rates are tried, and which latencies are
+//! acceptable.
+//!
+//! A rate *holds* if the cluster keeps up with it and meets those latencies. The *knee* is the highest rate that holds.
 
 use crate::plan::condition::Condition;
 use crate::plan::rate::Rate;

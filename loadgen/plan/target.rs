@@ -132,8 +132,7 @@ impl Target {
         if self.is_kv() { 1 } else { 4 }
     }
 
-    /// Fails if the keys cannot be divided among the groups and clients. A `kv` has only one group, and each client
-    /// needs at least one key.
+    /// Fails if a `kv` is to have more than one group, or if a `map` or `kv` has fewer keys than there are clients.
     pub(crate) fn check_divisible(&self, groups: u32, clients: u32) -> Result<(), &'static str> {
         if self.is_kv() && groups > 1 {
             return Err("--machine kv has one group: leave --groups out");

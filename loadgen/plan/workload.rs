@@ -33,6 +33,7 @@ pub(crate) struct Workload {
     filler_bytes: usize,
     /// An operation is a read if a random 32-bit number is below this threshold.
     reads_below: u64,
+    /// The counter that `draw` hashes to get a random number.
     state: u64,
 }
 
@@ -68,7 +69,8 @@ impl Workload {
         }
     }
 
-    /// Appends the payload of a client's command.
+    /// Appends the payload of a client's command to `out`. The loads on queues and keys pass their own id of the item
+    /// or the put as `sequence`.
     pub(crate) fn write_payload(&self, client: usize, sequence: u64, out: &mut Vec<u8>) {
         let offset = mix(((client as u64) << 40) ^ sequence) & (POOL_OFFSETS - 1);
         let offset = usize::try_from(offset).expect("the pool is small");

@@ -145,6 +145,7 @@ impl ReportDirectory {
         }
     }
 
+    /// Creates the file `name` in this directory, and lets `fill` write its content.
     fn file(
         &self,
         name: &str,

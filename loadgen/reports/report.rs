@@ -16,29 +16,32 @@ use crate::servers::faults::InjectedFault;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The version of the JSON format.
+/// The version of the JSON format. The results of `compare`, `sweep` and `tune` carry the same number.
 pub(crate) const SCHEMA: u32 = 1;
 
-/// The placeholder for the names of the state machine and the server in a run against etcd's API. Such a run cannot
-/// know the numbers of nodes, shards and groups, and reports them as 0.
+/// In a run against etcd's API, this is the name of the state machine, and the prefix of the server's version. Such a
+/// run cannot know the numbers of nodes, shards and groups, and reports them as 0.
 pub(crate) const ETCD: &str = "etcd";
 
-/// A stall of the generator that is shorter than this fraction of the longest latency is not considered its cause.
+/// A stall of the generator is blamed for the longest latency only if the stall lasted at least this fraction of that
+/// latency.
 const STALL_SHARE_MIN: f64 = 0.25;
 
 /// The report of one run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Report {
     pub(crate) schema: u32,
+    /// The version of the server. The key has this name even if the server is etcd.
     pub(crate) margay: ServerVersion,
     pub(crate) host: Host,
     pub(crate) cluster: Topology,
     pub(crate) workload: WorkloadShape,
     pub(crate) operations: Operations,
-    /// The reason why the run ended early or could not be checked; absent if it is complete.
+    /// The title of the failure that ended the run, for example a timeout or a failed check. Absent if there was none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) incomplete: Option<String>,
-    /// The processor time of all nodes (user and system) per operation of the measured time.
+    /// The processor time of all nodes (user and system) per operation of the measured time. Present only if the nodes
+    /// were started for the run, and there is no `--fault`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server_cpu_us_per_operation: Option<f64>,
     /// The processor time of the generator per operation of the measured time.
@@ -55,12 +58,14 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server_rss_bytes_max: Option<u64>,
     /// The bytes that all nodes wrote to their disks, per operation of the measured time. This includes the log on
-    /// every member, checkpoints, and the zero-filling of preallocated log segments. Absent unless the nodes were
-    /// started for the run.
+    /// every member, checkpoints, and the zero-filling of preallocated log segments. Present only if the nodes were
+    /// started for the run, and there is no `--fault`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log_bytes_per_operation: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) floor: Option<FloorUs>,
+    /// The weakest durability that a shard reports: `proven`, `told`, `unproven` or `no`. `told` means that the device
+    /// claims a write-through cache.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) durable: Option<&'static str>,
     /// The I/O drivers of the nodes. A driver other than io_uring comes with the reason why it is used.
@@ -88,8 +93,8 @@ pub(crate) struct Report {
     pub(crate) faults: Vec<InjectedFault>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) verdict: Option<Verdict>,
-    /// The id of the round, if the run is part of an A/B comparison such as `--pair`. A round has one run of each side,
-    /// and only those two runs share the id.
+    /// The id of the round, if the run is part of a series of rounds, as with `--pair`. In an A/B comparison, the two
+    /// runs of one round share the id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) round: Option<String>,
     /// The generator's command line, one argument per element.
@@ -139,8 +144,10 @@ pub(crate) struct Topology {
     /// Whether the cluster was started for this run.
     pub(crate) spawned: bool,
     pub(crate) nodes: usize,
+    /// The highest number of shards on one node.
     pub(crate) shards: usize,
     pub(crate) groups: usize,
+    /// The name of the state machine.
     pub(crate) machine: &'static str,
     /// Whether the generator was configured to use TLS. Omitted from the JSON if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -152,8 +159,11 @@ pub(crate) struct Topology {
 pub(crate) struct WorkloadShape {
     pub(crate) clients: u32,
     pub(crate) in_flight: u16,
+    /// The size of a command, a queue item or a value.
     pub(crate) size_bytes: u32,
+    /// The fraction of operations that are reads.
     pub(crate) reads: f64,
+    /// The consistency level of reads.
     pub(crate) level: &'static str,
     pub(crate) read_from: &'static str,
     /// The scheduled operations per second; null in a closed loop.
@@ -164,6 +174,7 @@ pub(crate) struct WorkloadShape {
     pub(crate) duration_s: f64,
     pub(crate) connections: u16,
     pub(crate) threads: u16,
+    /// How long a scheduled operation may wait in the generator before it is given up.
     pub(crate) patience_s: Option<f64>,
     /// The values of `--fault`.
     pub(crate) fault: Vec<String>,
@@ -203,7 +214,7 @@ pub(crate) struct Operations {
 /// The results for one kind of operation.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Operation {
-    /// How many operations were answered, including answers after the measured time.
+    /// How many measured operations succeeded, including those that were answered after the measured time.
     pub(crate) count: u64,
     pub(crate) errors: u64,
     /// How many operations were due in the measured time but never answered or never sent. The time that they waited is
@@ -211,7 +222,7 @@ pub(crate) struct Operation {
     pub(crate) unanswered: u64,
     /// How many operations were answered per second, in the measured time.
     pub(crate) per_s: f64,
-    /// The latencies; absent if no operation was issued.
+    /// The latencies; absent if `count` and `unanswered` are both 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) latency_us: Option<LatencyUs>,
 }
@@ -247,12 +258,11 @@ pub(crate) struct CheckReport {
     pub(crate) items: Option<u64>,
     pub(crate) applied_exactly_once: bool,
     pub(crate) replicas_agree: bool,
-    /// The log index at which the replicas were compared, for the group in which this index is highest.
+    /// Each group's replicas are compared at one log index. This is the highest of those indexes.
     pub(crate) index: u64,
-    /// How many replicas were compared, in the group where the fewest were compared.
+    /// The smallest number of replicas that were compared in any group.
     pub(crate) replicas: usize,
-    /// The number of members of the group in which the fewest replicas were compared. Members that were not compared
-    /// did not answer.
+    /// The number of members of the group that `replicas` refers to. Members that were not compared did not answer.
     pub(crate) members: usize,
     /// The replicas' effect chain at `index`. The effect chain is a running hash of the results of applying the log.
     pub(crate) effect_chain: String,
@@ -281,7 +291,8 @@ pub(crate) struct GeneratorReport {
     pub(crate) waited_count: u64,
     /// How many operations were never sent, because no client became free within `--patience` or before the run ended.
     pub(crate) unsent_count: u64,
-    /// How many responses refused a command. If the refusal is temporary, the client sends the command again.
+    /// How many responses refused a command. If the refusal is temporary, the client sends the command again. Always 0
+    /// in a run against etcd's API.
     pub(crate) refused_count: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Formats the report of a run for people: a line for each step of the run, and a table of the results.
+//! Formats the report of a run for people: a table of the results, and the lines that are printed before and after it.
 //!
 //! Numbers are rounded. `run.json` has the full precision.
 
@@ -363,7 +363,7 @@ pub(crate) fn count(number: u64) -> String {
     text
 }
 
-/// Rounds a rate to a whole number.
+/// Rounds a number that is not negative to a whole number.
 pub(crate) fn rounded(rate: f64) -> u64 {
     #[expect(
         clippy::cast_possible_truncation,

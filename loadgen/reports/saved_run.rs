@@ -28,6 +28,7 @@ pub(crate) struct SavedRun {
     #[serde(skip)]
     pub(crate) directory: PathBuf,
     schema: u32,
+    /// The version of the server, which may also be etcd.
     pub(crate) margay: ServerVersion,
     pub(crate) host: Host,
     cluster: Map<String, Value>,
@@ -37,7 +38,9 @@ pub(crate) struct SavedRun {
     pub(crate) client_busy: Option<f64>,
     pub(crate) durable: Option<String>,
     pub(crate) driver: Option<String>,
+    /// The title of the failure that ended the run, if any.
     incomplete: Option<String>,
+    /// How well the generator kept its schedule. `None` for a run without `--rate`.
     generator: Option<Value>,
     pub(crate) verdict: Option<Verdict>,
     pub(crate) round: Option<String>,
@@ -72,10 +75,11 @@ impl SavedRun {
         Ok(runs)
     }
 
-    /// Returns a directory that contains none of `runs`, and lies directly in `top` or next to one of the runs below
-    /// `top`. Hidden directories are ignored.
+    /// Looks for the directory of a failed run. A run creates its directory first and writes its report last, so a
+    /// failed run can leave a directory without a report.
     ///
-    /// Such a directory indicates a failed run, because a run creates its directory first and writes its report last.
+    /// `runs` are the runs that were found in `top`. The search covers the subdirectories of `top`, and the siblings of
+    /// each run below `top`. It returns the first that is not hidden and contains none of `runs`.
     pub(crate) fn missing_beside(runs: &[Self], top: &Path) -> Option<PathBuf> {
         let parents = runs.iter().filter(|run| run.directory != top);
         let parents = parents
@@ -139,8 +143,9 @@ impl SavedRun {
         facts
     }
 
-    /// Returns the value of `figure` for one kind of operation ("write" or "read"), or for all operations if `kind` is
-    /// `None`. Returns `None` if the value is missing or 0, because no ratio can be formed with it.
+    /// Returns the value of `figure`. A `kind` ("write" or "read") restricts a metric to those operations, but has no
+    /// effect on the servers' costs per operation. Returns `None` if the value is missing or 0, because no ratio can be
+    /// formed with it.
     pub(crate) fn figure(&self, figure: Figure, kind: Option<&str>) -> Option<f64> {
         let alone = self
             .operations

@@ -19,7 +19,7 @@ const STOLEN_MAX: f64 = 0.01;
 /// not have a core to itself.
 const WAITING_MAX: f64 = 0.1;
 
-/// Returns the verdict on a run. `validity` is the result of `require_valid`, which also determines the exit code.
+/// Returns the verdict on a run. `validity` is the result of `require_valid`.
 pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
     let (generator, host) = (generator_limits(report), host_limits(report));
     let (limited_by_generator, limited_by_host) = (!generator.is_empty(), !host.is_empty());
@@ -114,8 +114,8 @@ pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
             .with("suspended for", format!("{stalled_s:.1} s"))
             .remedy("give it a core of its own, and a --warmup for its first burst"));
     }
-    // A busy generator is tolerated if the cluster was started for the run. Such a cluster shares the generator's host,
-    // so the run only shows that Margay works, not how fast it is.
+    // A busy or suspended generator is tolerated here and above if the cluster was started for the run. Such a cluster
+    // shares the generator's host, so the run only shows that Margay works, not how fast it is.
     if report.is_limited_by_generator() && !report.cluster.spawned {
         let title =
             "the run is invalid: the generator was busy all the time, so it measured its own limit";
@@ -131,7 +131,7 @@ fn busy_text(report: &Report) -> String {
     format!("{:.0} % of the time", busy * 100.0)
 }
 
-/// Returns a description, with the measured value, of each condition that is true and thus marks a missed limit. A
+/// Describes each condition that is true, with the measured value. A true condition means that a limit was missed. A
 /// condition on a latency that was never measured also counts as missed.
 pub(crate) fn missed(conditions: &[Condition], operations: &Operations) -> Vec<String> {
     let describe = |condition: &Condition| {

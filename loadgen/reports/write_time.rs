@@ -11,8 +11,11 @@ const PACING: [&str; 3] = ["disk.iops", "disk.bandwidth", "log.write_interval_us
 /// The mean time of each stage, over a sample of the commands in the measurement. [`CommandTimes`] defines the stages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WriteTime {
+    /// The number of commands in the sample.
     commands: u64,
+    /// The time from the append to the log until the disk write began.
     batch_us: f64,
+    /// The part of `batch_us` that the settings in `PACING` caused.
     paced_us: f64,
     disk_us: f64,
     quorum_us: f64,

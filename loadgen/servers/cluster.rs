@@ -30,8 +30,8 @@ const PAGE_GROUPS: u32 = 1_024;
 /// The timeout for one request to the cluster.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A shorter timeout, mainly for requests that are sent while the load runs. A node that is down must not delay the
-/// measurement.
+/// A shorter timeout, so that a node that is down causes little delay. It applies to `command_times`, which is called
+/// while the load runs, and to the poll for the map in `restart`.
 const QUICK_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause between two polls for readiness.
@@ -105,8 +105,8 @@ impl Cluster {
         self.processes
             .iter_mut()
             .try_for_each(|it| it.restart(&options.nodes))?;
-        // Poll with short requests and check `stop` in between, because the nodes' recovery may take longer than the
-        // deadline of `stop` allows.
+        // The nodes' recovery may last beyond the deadline of `stop`. So poll with a short timeout, and check `stop`
+        // between the polls.
         let is_led =
             |leaders: BTreeMap<_, _>| self.groups.iter().all(|it| leaders.contains_key(it));
         while operator::map(&self.endpoints, QUICK_REQUEST_TIMEOUT).is_err()
@@ -154,6 +154,7 @@ impl Cluster {
         }
     }
 
+    /// Adopts `map`, and finds the address at which the generator can reach each of its nodes.
     fn take_map(&mut self, map: Map) {
         self.addresses = operator::locate(
             &self.endpoints,
@@ -344,6 +345,7 @@ impl Cluster {
             .all(|group| self.map.group(*group).is_some())
     }
 
+    /// Waits until the nodes that were started for the run have stopped filling their spare segments.
     fn wait_for_quiet(&self, stop: &StopFlag) -> Result<(), Failure> {
         let Some(processes) = &self.processes else {
             return Ok(());
@@ -408,8 +410,8 @@ fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
 
 fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
     let deadline = Deadline::after(REQUEST_TIMEOUT);
-    // Choose the version of the state machine as `margay keyspace create` does. If a node does not answer, fall back to
-    // version 1, which every node supports.
+    // Choose the version of the state machine from those that the nodes offer. If a node does not answer, fall back to
+    // version 1.
     let version = operator::try_version_of_all(endpoints, options.target.machine(), deadline);
     let request = KeyspaceCreate {
         name: options.target.keyspace().to_owned(),

@@ -1,6 +1,7 @@
 //! Injects the faults of `--fault`, by killing or pausing nodes that were started for the run.
 //!
-//! Every node is restarted or resumed by the end of the measurement, so that the final check can compare all replicas.
+//! A fault ends at the latest with the measurement. Its node is then restarted or resumed, so that the final check can
+//! compare all replicas.
 
 use crate::failure::{Exit, Failure};
 use crate::plan::fault::{Fault, FaultKind, Victim};
@@ -18,6 +19,7 @@ const ONLY_SPAWNED_NODES: &str = "the options allow faults only for started node
 pub(crate) struct FaultInjector {
     planned: VecDeque<Fault>,
     active: Vec<ActiveFault>,
+    /// The end of the measurement.
     end: Duration,
     injected: Vec<InjectedFault>,
 }
@@ -38,6 +40,7 @@ pub(crate) struct InjectedFault {
     pub(crate) action: String,
     pub(crate) at_s: f64,
     pub(crate) until_s: f64,
+    /// The name of the node, such as `n1`.
     pub(crate) node: String,
     /// How many groups of the keyspace the node led just before the fault.
     pub(crate) led_count: usize,
@@ -135,9 +138,9 @@ impl FaultInjector {
         self.injected
     }
 
-    /// Selects the node for a fault, and returns how many groups it leads and its index. Returns `None` if no running
-    /// node has the required role. Nodes with a fault in progress are not asked, because a paused node would never
-    /// answer.
+    /// Selects the node for a fault, and returns `(number of groups that it leads, index of the node)`. Returns `None`
+    /// if no running node has the required role. Nodes with a fault in progress are not asked, because a paused node
+    /// would never answer.
     fn victim(&self, cluster: &Cluster, victim: Victim) -> Option<(usize, usize)> {
         let nodes = cluster
             .endpoints()

@@ -31,8 +31,8 @@ const USER_DIRECTORY_PREFIX: &str = "loadgen-trial-";
 /// The number of lines of a node's output that are shown if the node has exited.
 const LINES_SHOWN: usize = 8;
 
-/// The default setting that gives each node one shard, which is not pinned to a core because the nodes share this host.
-/// `--set` can override it.
+/// The default setting that gives each node one shard. The shard is not pinned to a core, because the nodes share this
+/// host. `--set` can override the setting.
 const CORES: &str = "--set=shards.cores=anywhere:1";
 
 /// The identity in the generator's client certificate.
@@ -41,7 +41,9 @@ const PRINCIPAL: &str = "loadgen";
 /// One node and its process.
 #[derive(Debug)]
 struct Node {
+    /// The data directory.
     data: PathBuf,
+    /// The file that receives the process's standard output and standard error.
     output: PathBuf,
     port: Port,
     process: Option<Process>,
@@ -256,6 +258,8 @@ impl Processes {
         )
     }
 
+    /// Runs the server program as a command-line tool, and waits until it exits. If it fails, the error is "cannot
+    /// `what`".
     fn command(&self, what: &str, arguments: impl FnOnce(&mut Command)) -> Result<(), Failure> {
         let run = || {
             let mut command = server_command(&self.program, &self.variables);
@@ -304,8 +308,8 @@ impl Processes {
             .max()
     }
 
-    /// Returns how many bytes all nodes have written to disk so far. Returns `None` if the kernel does not report it,
-    /// or if a node has exited.
+    /// Returns how many bytes the processes of the nodes have written to disk so far. A node that `kill_node` has
+    /// stopped is left out. Returns `None` if the number cannot be read for one of the processes.
     pub(crate) fn written_bytes(&self) -> Option<u64> {
         self.ids().map(|id| usage::written_bytes(&id)).sum()
     }

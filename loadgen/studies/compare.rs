@@ -28,7 +28,7 @@ pub(crate) struct Comparison {
     paired: bool,
     base_count: usize,
     new_count: usize,
-    /// The number of runs in both sets that were limited by the generator or its host.
+    /// The number of runs, base and new together, that were limited by the generator or its host.
     limited_count: usize,
     /// The distinct values of `durable` in the runs' reports.
     durable: BTreeSet<String>,
@@ -37,7 +37,7 @@ pub(crate) struct Comparison {
     new_drivers: BTreeSet<String>,
     /// Whether all runs are valid.
     valid: bool,
-    /// The number of runs in both sets in which the server or the generator was an unoptimised build.
+    /// The number of runs, base and new together, in which the server or the generator was an unoptimised build.
     unoptimised_count: usize,
     metrics: Vec<Row>,
     differences: Vec<Difference>,
@@ -51,6 +51,7 @@ struct Row {
     name: String,
     #[serde(flatten)]
     ratio: Ratio,
+    /// "better", "worse", "same" or "unclear".
     verdict: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     limit: Option<LimitVerdict>,
@@ -60,12 +61,14 @@ struct Row {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum LimitVerdict {
+    /// The whole interval meets the limit.
     Kept,
     /// The interval includes the limit, and the estimated ratio meets the limit.
     Undecided,
     /// The interval includes the limit, and the estimated ratio misses the limit. A single very bad round can cause
     /// this.
     Doubtful,
+    /// The whole interval misses the limit.
     Missed,
 }
 
@@ -171,8 +174,8 @@ impl Comparison {
             .map(|it| row(it, options.fail_below));
         let mut metrics = rows.collect::<Result<Vec<_>, Failure>>()?;
         if options.metrics.is_empty() {
-            // By default, the servers' costs per operation are shown if the runs recorded them, but `--fail-below` does
-            // not apply to them. It does if `--metrics` names them.
+            // Without `--metrics`, the servers' costs per operation are added if the runs recorded them, but are exempt
+            // from `--fail-below`.
             metrics.extend(
                 Figure::COSTS
                     .into_iter()

@@ -1,7 +1,8 @@
 //! Lists how the setups of two compared sets of runs (the *sides*) differ.
 //!
-//! The servers and their settings may differ freely. The load and the shape of the cluster must be equal, or the
-//! comparison would be meaningless, except for the keys that the user names in `--vary`.
+//! The servers and their settings may differ freely. The *conditions* must be equal, or the comparison would be
+//! meaningless. They are the load, the shape of the cluster, and whether the log is durable. The user can exempt a
+//! condition with `--vary`.
 
 use crate::failure::{Exit, Failure};
 use crate::reports::saved_run::SavedRun;
@@ -17,8 +18,8 @@ pub(super) struct Difference {
     new: BTreeSet<String>,
 }
 
-/// Returns all differences between the sides. Fails if the load or the shape of the cluster differs within a side, or
-/// differs between the sides in a key that `vary` does not name. Also fails if `vary` names an unknown key.
+/// Returns all differences between the sides. Fails if a condition differs within a side, or differs between the sides
+/// and is not named in `vary`. Also fails if `vary` names an unknown condition.
 pub(super) fn between(
     base: &[SavedRun],
     new: &[SavedRun],

@@ -1,5 +1,8 @@
-//! Searches for the *knee*: the highest rate that *holds*, meaning that the cluster keeps up and meets the latency
-//! objectives. The search doubles the rate until a rate fails twice, and then bisects the gap.
+//! Searches for the *knee*: the highest rate that holds. A rate *holds* if the cluster keeps up with it and meets the
+//! latency objectives.
+//!
+//! The search doubles the rate until a rate fails twice. It then bisects the *gap* between that rate and the highest
+//! rate that held.
 
 /// The search ends when the gap is at most 1/20 (5 %) of the highest rate that held. More precision is pointless,
 /// because runs vary by more than that.
@@ -8,7 +11,9 @@ const GAP_PARTS: u64 = 20;
 /// The state of the search. All rates are in operations per second.
 #[derive(Debug)]
 pub(crate) struct KneeSearch {
+    /// The rate to try first.
     first: u64,
+    /// The highest rate that may be tried.
     last: u64,
     /// The highest rate that held.
     pub(crate) held: Option<u64>,

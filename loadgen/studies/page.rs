@@ -1,9 +1,12 @@
 //! The subcommand `loadgen report`: writes a Markdown page with a section for each directory of saved runs, and SVG
 //! charts next to the page.
 //!
-//! A directory may hold one run, a *pair* or a *sweep*. A pair is an A/B comparison, whose two *sides* are measured in
-//! several rounds. A sweep measures at rising rates to find the *knee*, the highest rate that *holds* (that the cluster
-//! sustains within the latency objectives).
+//! A directory may hold:
+//!
+//! * One run.
+//! * A *pair*: an A/B comparison, whose two *sides* are measured in several rounds.
+//! * A *sweep*: runs at rising rates. A rate *holds* if the cluster sustains it within the latency objectives. The
+//!   highest such rate is the *knee*.
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -185,8 +188,8 @@ impl<'a> Section<'a> {
         (!rows.is_empty()).then(|| format!("{head}{rows}"))
     }
 
-    /// Returns whether a run is drawn as valid. A run of a sweep also counts if it is invalid but its rate held,
-    /// because a late generator can only make the latencies worse.
+    /// Returns whether a run is drawn as valid. An invalid run of a sweep is drawn as valid if its rate held, because a
+    /// late generator can only make the latencies worse.
     fn is_counted(&self, run: &SavedRun) -> bool {
         run.is_valid() || self.sweep.iter().any(|it| it.has_held(&self.name(run)))
     }

@@ -56,7 +56,9 @@ pub(crate) struct Picture {
 pub(crate) enum ChartKind {
     /// Latency by percentile. The x-axis counts nines, so 2 is the 99th percentile.
     Nines,
+    /// Latency by offered rate.
     Rate,
+    /// The longest latency of each second.
     Seconds,
     /// Operations per second over time.
     Throughput,
@@ -251,8 +253,8 @@ fn colours() -> impl Iterator<Item = RGBAColor> {
 }
 
 impl Line {
-    /// Returns the points with y clamped to a range that the logarithmic axis can show: from a microsecond to a few
-    /// hours.
+    /// Returns the points with y clamped to between 1 and 1e10, which the logarithmic axis can show. For a latency,
+    /// that is from a microsecond to a few hours.
     fn clamped_points(&self) -> impl Iterator<Item = (f64, f64)> + Clone {
         self.points
             .iter()

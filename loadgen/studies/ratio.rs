@@ -18,7 +18,9 @@ pub(crate) struct Ratio {
     pub(crate) base: f64,
     pub(crate) new: f64,
     pub(crate) ratio: f64,
+    /// The lower end of the interval.
     pub(crate) low: f64,
+    /// The upper end of the interval.
     pub(crate) high: f64,
 }
 

@@ -28,14 +28,15 @@ pub(crate) const FILE: &str = "sweep.json";
 /// A rate holds only if at least this fraction of its operations is answered before the measurement ends.
 const DONE_MIN: f64 = 0.99;
 
-/// With `--find-knee`, the last step runs at this percentage of the knee, which is a realistic load for a cluster in
-/// production.
+/// After `--find-knee` has found the knee, one more step runs at this percentage of it, which is a realistic load for a
+/// cluster in production.
 const WORKING_PERCENT: u64 = 70;
 
 /// The result of a sweep. Scripts rely on its JSON keys.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Summary {
     schema: u32,
+    /// The latency objectives, as the user wrote them.
     pub(crate) slo: Vec<String>,
     steps: Vec<Step>,
     /// The highest rate that held; null if none did, or the sweep was cut short.
@@ -164,8 +165,8 @@ impl Summary {
             .any(|it| it.directory == directory && it.missed.is_empty())
     }
 
-    /// Stores the knee and the text of the result. Fails if no rate held, or if the generator may have been the reason
-    /// why the lowest failing rate failed.
+    /// Stores the knee and the text of the result. Fails if no rate held. Also fails if the generator limited every
+    /// attempt at the rate that failed, because the true knee may then be higher.
     fn conclude(&mut self, knee: &KneeSearch) -> Result<(), Failure> {
         self.knee_per_s = knee.held;
         let at = |rate: Option<u64>| {

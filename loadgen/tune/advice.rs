@@ -1,9 +1,11 @@
 //! Publishes the result of `loadgen tune`: a server profile with the recommended settings, a Markdown page, and a JSON
 //! object on whose keys scripts rely.
 //!
-//! The search has tried several *candidates*, which are sets of settings. The winners are recommended only if together
-//! they also outperform the starting settings in new rounds, the *confirmation*. A round is one run with the earlier
-//! settings (side 0) and one with the new settings (side 1).
+//! The search has tried several *candidates*, which are sets of settings. It measured each in *rounds*. A round is one
+//! run without the candidate (side 0) and one with it (side 1).
+//!
+//! Finally, the *confirmation* compared all winning candidates together with the starting settings, in new rounds. The
+//! winners are recommended only if they also won that comparison.
 
 use super::candidates::hidden_cost;
 use super::search::{CandidateResult, Outcome, Rounds, SearchResult, settings_text};
@@ -25,12 +27,15 @@ use std::path::Path;
 const PROFILE: &str = "profile.toml";
 const PAGE: &str = "report.md";
 
-/// A figure is listed as a cost of the new settings if its gain is below this value. A gain of 1 means no change.
+/// A measured quantity is listed as a cost of the new settings if its gain is below this value. The *gain* is the
+/// factor by which the quantity improved, so 1 means no change.
 const UNCHANGED_MIN: f64 = 0.95;
 
 pub(super) struct Advice<'a> {
     options: &'a Tune,
+    /// The quantity that the search tried to improve.
     goal: Figure,
+    /// The first run, which had the starting settings.
     start: SavedRun,
     result: SearchResult,
 }
@@ -177,6 +182,7 @@ impl<'a> Advice<'a> {
         lines.join("\n")
     }
 
+    /// Describes the result of the confirmation, or returns `None` if it has no ratio for the goal.
     fn proof(&self) -> Option<String> {
         let rounds = &self.result.confirmation;
         let (ratio, count) = (rounds.ratio(self.goal)?, rounds.side(0).count());

@@ -36,8 +36,8 @@ pub(super) fn named(tuning: &Tuning) -> Vec<Candidate> {
     candidates
 }
 
-/// Returns the default candidates for the goal. Leaves out candidates that this server rejects, and those that the node
-/// already had in `start`, the run with the starting settings.
+/// Returns the default candidates for the goal. `start` is the run with the starting settings. A candidate is left out
+/// if it changes none of those settings, or if this server rejects it.
 pub(super) fn usual(
     tuning: &Tuning,
     site: &Site,

@@ -6,8 +6,8 @@
 //!
 //! Among many candidates, some will win by chance, so these rounds prove nothing. The search therefore ends with a
 //! *confirmation*, in which all winners together are compared with the starting settings in new rounds. The number of
-//! these rounds is fixed before they begin. If there is no true gain, the confirmation succeeds in at most one of forty
-//! searches.
+//! these rounds does not depend on their results. The whole 95 % confidence interval must show a gain, so chance alone
+//! passes the confirmation in at most about one of forty searches.
 
 use crate::failure::Failure;
 use crate::plan::condition::{Condition, Figure, Metric};
@@ -19,7 +19,8 @@ use serde::Serialize;
 /// The smallest gain that justifies changing a setting: 5 %.
 const GAIN_MIN: f64 = 1.05;
 
-/// A candidate whose confidence interval stays wide wins after this many rounds with a gain of at least `GAIN_MIN`.
+/// A candidate wins once it has gained at least `GAIN_MIN` in this many rounds, even if its confidence interval is
+/// still too wide to prove the gain.
 const WINS: usize = 4;
 /// A candidate loses after this many rounds without a gain of `GAIN_MIN`. A single stall of the host thus cannot decide
 /// the outcome.
@@ -28,7 +29,7 @@ const LOSSES: usize = 2;
 /// The smallest number of rounds for which a confidence interval can be computed.
 pub(super) const ROUNDS_MIN: usize = 2;
 
-/// The maximum number of rounds for which time is reserved for the confirmation.
+/// Time for at most this many rounds is reserved for the confirmation.
 const CONFIRMATION_ROUNDS: usize = 6;
 /// The maximum number of rounds that the confirmation runs, if more time is left than was reserved.
 const CONFIRMATION_ROUNDS_MAX: usize = 10;
@@ -69,8 +70,11 @@ pub(super) struct Rounds(Vec<[SavedRun; 2]>);
 pub(super) enum Outcome {
     Won,
     NoGain,
+    /// The candidate gained, but caused more failed operations or broke a latency objective.
     Harmful,
+    /// One of the runs did not finish.
     Unfinished,
+    /// Time ran out before the trial was decided.
     NoTime,
 }
 
@@ -90,7 +94,9 @@ pub(super) struct SearchResult {
 }
 
 pub(super) struct Search<'a> {
+    /// The quantity to improve.
     goal: Figure,
+    /// The latency objectives.
     slo: &'a [Condition],
 }
 

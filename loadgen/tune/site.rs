@@ -10,13 +10,15 @@ use serde_json::Value;
 use std::fs::{File, TryLockError};
 use std::path::Path;
 
-/// The free disk space that is required per shard: twice the log size of a new shard with the default settings.
+/// The free disk space that is required per shard, for its log.
 const SHARD_BYTES_MIN: u64 = 512 << 20;
 
 const CORES: &str = "shards.cores";
 
 pub(super) struct Site {
+    /// The options of the user's load, adapted to one node at this site.
     run: Run,
+    /// The cores that this process may run on.
     allowed: Vec<usize>,
     /// The cores to which the node's shards are pinned. Empty if they are not pinned.
     shard_cores: Vec<usize>,
@@ -80,8 +82,7 @@ impl Site {
                 .iter()
                 .filter(|it| !cores.contains(it))
                 .for_each(|it| set.set(*it));
-            // The call fails if no core is left. The generator then shares the cores with the shards, which the verdict
-            // of each run shows.
+            // The call fails if no core is left. The generator then shares the cores with the shards.
             let _ = sched_setaffinity(None, &set);
         };
         keep_off(&self.shard_cores);

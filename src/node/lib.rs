@@ -1,5 +1,7 @@
-//! Runs Margay's engine on Linux. The engine (the crate `margay-engine`) contains the server's logic, and leaves access
-//! to the disk, the network and the clock to this crate, so that it can also run in a simulator.
+//! Runs Margay's engine on Linux.
+//!
+//! The engine (the crate `margay-engine`) contains the server's logic, but does not access the disk, the network or the
+//! clock itself. That lets the engine run in a simulator too. This crate provides that access for a real server.
 //!
 //! * `config` reads and validates the settings of a node.
 //! * `runtime` provides the per-core threads, the I/O through io_uring or epoll, and the sockets.

@@ -1,5 +1,5 @@
 //! Parses the setting `shards.cores`, which selects the cores that a node's shards (its per-core threads) run on.
-//! Examples: `auto`, `3`, `2-15`, `0,2,4-7`, `anywhere:2`.
+//! Examples: `auto`, `3` (only core number 3), `2-15`, `0,2,4-7`, `anywhere:2`.
 
 use super::setting::Setting;
 use std::fmt;
@@ -13,9 +13,9 @@ const ANYWHERE: &str = "anywhere:";
 /// The cores on which a node runs its shards, one shard per core.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cores {
-    /// Margay chooses the cores. For a new data directory, it uses seven in eight of the physical cores that the
-    /// process may use within its CPU quota, or fewer if file descriptors or disk space are short. An existing
-    /// directory keeps its number of shards.
+    /// Margay chooses the cores. An existing data directory keeps its number of shards. A new one gets shards on seven
+    /// eighths of the physical cores that the process may use within its CPU quota. It gets fewer if file descriptors
+    /// or disk space are short.
     Auto,
     /// This number of shards, which are not pinned to cores. Meant for running several nodes on one host.
     Anywhere(usize),

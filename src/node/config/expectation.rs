@@ -1,6 +1,8 @@
-//! Parses and evaluates the expectations of a tuning profile. An expectation is a condition on one fact about the host,
-//! such as "the kernel is at least 6.1", with a severity and an optional explanation. `margay check host` and
-//! `margay check disk` report the expectations that the host does not meet.
+//! Parses and evaluates the expectations of a tuning profile (a TOML file with the settings for one kind of host).
+//!
+//! An expectation is a condition on one fact about the host, such as "the kernel is at least 6.1", with a severity and
+//! an optional explanation. `margay check host` and `margay check disk` report the expectations that the host does not
+//! meet.
 
 use super::fact::{Fact, Form};
 use super::file::Entry;
@@ -16,11 +18,12 @@ pub struct Expectation {
     pub fact: Fact,
     pub condition: Condition,
     pub severity: Severity,
+    /// The profile's explanation of why the expectation matters.
     pub why: Option<String>,
 }
 
-/// The values of a fact that meet an expectation. A bound holds the number to compare with (see `Form::rank`), and the
-/// text as written in the profile.
+/// The values of a fact that meet an expectation. `AtLeast` and `AtMost` hold their bound twice: as a number to compare
+/// with (see `Form::rank`), and as the text in the profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Condition {
@@ -39,7 +42,7 @@ pub enum Severity {
     Warning,
     /// A change is worth trying.
     Advice,
-    /// The fact is not checked. This cancels an expectation that was inherited from an extended profile.
+    /// The fact is not checked. A profile uses this to cancel an expectation that it has inherited.
     Off,
 }
 

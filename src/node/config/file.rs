@@ -22,10 +22,10 @@ pub(super) struct Entry {
     pub(super) line: usize,
 }
 
-/// Returns all entries of `toml`, the content of the file `name`, in the order of their keys.
+/// Returns all entries of a file, in the order of their keys. `name` is the file's name, and `toml` is its content.
 ///
-/// Lines that are not valid TOML, and values of a type that no setting has, are skipped and added to `problems`.
-/// `source_at` converts a line number to the `Source` that such a problem names.
+/// Lines that are not valid TOML are skipped and added to `problems`. So are arrays, floats and integers that are not
+/// decimal. `source_at` converts a line number to the `Source` that such a problem names.
 pub(super) fn entries(
     name: &str,
     toml: &str,
@@ -61,8 +61,8 @@ pub(super) fn entries(
 /// Returns an explanation if `line` was damaged by copying it from a web page, a chat or a word processor. Such a line
 /// often looks correct, so a parser's own error message does not help.
 ///
-/// Detects Markdown code fences, curly quotes, and special or invisible spaces. Comments may contain any character, and
-/// quoted text any character except curly quotes.
+/// Detects Markdown code fences, curly quotes, and special or invisible spaces. Comments are not checked. Quoted text
+/// is checked only for curly quotes.
 #[must_use]
 pub fn pasting_mistake(line: &str) -> Option<String> {
     if ["```", "~~~"].iter().any(|it| line.trim().starts_with(it)) {

@@ -16,14 +16,15 @@ use std::path::Path;
 /// The prefix of Margay's environment variables.
 const VARIABLE_PREFIX: &str = "MARGAY_";
 /// The maximum edit distance at which an unknown `MARGAY_*` variable is reported as a misspelling of a known variable.
-/// Other unknown variables are ignored, because container schedulers set variables that start with the name of the
-/// service.
+/// Other unknown variables are ignored, because a container scheduler may set its own `MARGAY_*` variables for a
+/// service that is named `margay`.
 const VARIABLE_TYPO_DISTANCE_MAX: usize = 2;
 
 /// The unparsed values of all settings from all sources, and the problems that were found while reading the sources.
 /// Add the sources in ascending order of precedence.
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
+    /// The values for each key, in ascending order of precedence.
     values: BTreeMap<&'static str, Vec<SourcedValue>>,
     problems: Vec<Problem>,
     profile: Option<Profile>,

@@ -65,9 +65,9 @@ pub struct Config {
     /// `http.listen`: the address of the HTTP port for metrics, health probes and the status page. `None` if the port
     /// is off.
     pub http_listen: Option<SocketAddr>,
-    /// Whether `http.hosts` is `local`, so that the HTTP port answers only requests for `localhost` or an IP address.
+    /// `http.hosts`: whether the HTTP port answers only requests for `localhost` or an IP address (the value `local`).
     pub refuses_other_hosts: bool,
-    /// `shards.cores`: the cores that run a shard.
+    /// `shards.cores`: the cores that run a shard (one of the node's per-core threads).
     pub cores: Cores,
     /// `shards.poll_us`: how many microseconds a shard busy-polls after its last work before it sleeps.
     pub poll_us: u64,
@@ -89,8 +89,8 @@ pub struct Config {
     pub election_timeout_min_ms: u64,
     /// `security.*`: the TLS settings. `None` if `security.mode` is `off`.
     pub security: Option<SecurityConfig>,
-    /// Whether `security.cert` is set but `security.mode` is not, not even to `off`. The node then runs without TLS,
-    /// probably by mistake.
+    /// Whether the user has set `security.cert`, but has left `security.mode` at its default. The node then runs
+    /// without TLS, probably by mistake.
     pub lacks_security_mode: bool,
     /// `cluster.*`, `etcd.*` and `gateway.*`: the settings for founding a cluster, and for the etcd and JSON proxies.
     pub services: ServicesConfig,

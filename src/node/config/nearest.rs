@@ -21,10 +21,11 @@ pub(super) fn nearest<'a>(
 }
 
 /// Returns the edit distance between `wrong` and the last part of `name`, which has the form `table.key`. This
-/// recognises a key that was written without its table. Returns 0 for some other common mistakes.
+/// recognises a key that was written without its table.
+///
+/// Returns 0 if `wrong` is only the table, is `name` with an extra table in front, or differs from `name` only in case.
 fn distance_to_part(wrong: &str, name: &str) -> usize {
     let (table, key) = name.rsplit_once('.').unwrap_or((name, name));
-    // The common mistakes are: only the table is given, an extra table precedes the name, or the case differs.
     let has_extra_table = wrong.split_once('.').is_some_and(|(_, rest)| rest == name);
     if wrong == table || has_extra_table || wrong.eq_ignore_ascii_case(name) {
         return 0;

@@ -172,8 +172,7 @@ impl From<&Problem> for Failure {
     }
 }
 
-/// Reports the first problem and the number of further problems. Commands other than `check config`, which lists all
-/// problems, use this summary.
+/// Reports the first problem and the number of further problems. `margay check config` lists all problems instead.
 impl From<Problems> for Failure {
     fn from(problems: Problems) -> Self {
         let (first, rest) = problems

@@ -8,8 +8,8 @@
 //!   [proof]             the load under which to compare the profile with the default settings
 //! ```
 //!
-//! A starting node reads the whole profile, but uses only the settings, because a badly tuned host must still serve. A
-//! profile cannot contain cluster-wide settings.
+//! A starting node parses the whole profile, but does not check the expectations, because a badly tuned host must still
+//! serve. A profile cannot contain cluster-wide settings.
 
 use super::expectation::Expectation;
 use super::fact::Fact;
@@ -176,8 +176,7 @@ fn embedded(name: &str) -> Option<&'static str> {
         .map(|(_, toml)| *toml)
 }
 
-/// Returns the TOML text of a profile. `seen` collects the files of the `relies_on_extension` chain so far, to detect a
-/// cycle.
+/// Returns the TOML text of a profile. `seen` collects the files of the `extends` chain so far, to detect a cycle.
 fn read_toml(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>> {
     if let Some(toml) = embedded(name) {
         return Ok(toml.to_owned());
@@ -196,8 +195,8 @@ fn read_toml(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>
     fs::read_to_string(name).map_err(|error| Box::new(unreadable_file(name, &error)))
 }
 
-/// Resolves `parent`, the value of `relies_on_extension` in the profile `child`. A relative path starts at the folder
-/// of `child`, because a service and a shell have different working directories.
+/// Resolves `parent`, the value of `extends` in the profile `child`. A relative path starts at the folder of `child`,
+/// so that the result does not depend on the working directory.
 fn resolve_parent(child: &str, parent: &str) -> String {
     if parent.is_empty() || embedded(parent).is_some() {
         return parent.to_owned();
@@ -235,8 +234,7 @@ pub(super) fn unreadable_file(name: &str, error: &io::Error) -> Problem {
 fn unknown_profile(name: &str) -> Problem {
     let names = PROFILES.map(|(known, _)| known);
     let remedy = format!("give a file, or one of: {}", names.join(", "));
-    // A misspelt profile name in `relies_on_extension` was taken for a file, so `resolve_parent` may have prepended a
-    // folder.
+    // A misspelt profile name in `extends` was taken for a file, so `resolve_parent` may have prepended a folder.
     let last = name.rsplit_once('/').map_or(name, |(_, last)| last);
     Problem::new(Code::UnknownProfile, Subject::Profile(name.to_owned()))
         .nearest_or(nearest(last, names), remedy)

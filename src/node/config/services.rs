@@ -1,5 +1,8 @@
-//! Parses the settings for the tasks that a node performs besides running replicas: founding a new cluster, running a
-//! *door* (a proxy that serves etcd's API), and running a *gateway* (a proxy that serves JSON).
+//! Parses the settings for the tasks that a node performs besides running replicas:
+//!
+//! * founding a new cluster;
+//! * running a *door*, a proxy that serves etcd's API;
+//! * running a *gateway*, a proxy that serves JSON.
 
 use super::endpoint::Endpoint;
 use super::layers::Layers;
@@ -11,7 +14,8 @@ use core::net::SocketAddr;
 use std::time::UNIX_EPOCH;
 use toml::value::{Datetime, Offset};
 
-/// The settings `cluster.*`, with which blank nodes found a new cluster. Present only if `cluster.nodes` is set.
+/// The settings `cluster.*`, with which nodes that have no cluster yet found a new one. Present only if `cluster.nodes`
+/// is set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FoundingConfig {
@@ -42,7 +46,8 @@ pub struct ServicesConfig {
     pub founding: Option<FoundingConfig>,
     /// `etcd.listen` and `etcd.options`: the settings of the door (the etcd proxy), if the node runs one.
     pub etcd: Option<DoorConfig>,
-    /// `etcd.create`: whether the door's keyspace is created when the cluster is founded.
+    /// `etcd.create`: whether the keyspace (named data set) that the door serves is created when the cluster is
+    /// founded.
     pub creates_store: bool,
     /// `gateway.*`: the settings of the gateway (the JSON proxy), if the node runs one.
     pub gateway: Option<DoorConfig>,

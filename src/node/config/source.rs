@@ -9,7 +9,7 @@ pub enum Source {
     Default,
     /// A tuning profile.
     Profile {
-        /// The profile's name or path, as the user gave it.
+        /// The profile's name or path.
         name: String,
         /// The line number in the profile, counted from 1.
         line: usize,

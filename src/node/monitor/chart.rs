@@ -16,9 +16,11 @@ pub(super) struct Point {
     at_ms: u64,
     commands: f64,
     queries: f64,
+    /// The rate at which the node's replicas applied log entries.
     applied: f64,
     command_p50: Option<f64>,
     command_p99: Option<f64>,
+    /// The median latency of durable writes to the log.
     write_p50: Option<f64>,
     write_p99: Option<f64>,
 }
@@ -29,8 +31,8 @@ type TimedCounts = (u64, Counts);
 /// The recent points of the chart, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Chart {
-    /// For each shard, its latest sample when the last point was added, and its latest sample now. Rates are computed
-    /// from the samples' own timestamps, because shards are not sampled in step with the points.
+    /// Two samples for each shard: the one that the previous point used, and the latest. Rates are computed from the
+    /// samples' own timestamps, because shards are not sampled in step with the points.
     shards: BTreeMap<ShardId, (TimedCounts, TimedCounts)>,
     points: VecDeque<Point>,
 }

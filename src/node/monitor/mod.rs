@@ -49,18 +49,23 @@ pub use tls::HttpTlsPolicy;
 /// The information about a node that its HTTP port needs.
 pub struct MonitorConfig {
     pub listen: SocketAddr,
+    /// The data directory, whose free disk space is reported.
     pub data: PathBuf,
     pub shards: Vec<ShardPlacement>,
     /// The maximum number of client connections per shard.
     pub clients_max: usize,
+    /// The function that collects the state of the cluster for the status page.
     pub describe: DescribeFn,
     pub tls: Option<HttpTlsPolicy>,
+    /// Whether the port answers only requests for `localhost` or an IP address.
     pub refuses_other_hosts: bool,
 }
 
 /// A handle to the running HTTP server. Dropping it closes the port.
 pub struct Monitor {
+    /// The handles to the shards, which `attach` sets for the HTTP thread.
     attached: Arc<OnceLock<AttachedShards>>,
+    /// The HTTP thread, and a sender that stops the thread when it is dropped.
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 

@@ -157,7 +157,8 @@ impl Node {
         }
     }
 
-    /// Returns a snapshot of the node that also has the inventories of all shards that answer in time.
+    /// Returns a snapshot of the node that also has the inventories of all shards that answer in time. Shard 0 is then
+    /// asked how many replicas those shards should have but lack, and these count as health problems.
     pub(super) async fn full_snapshot(&self) -> Snapshot {
         let began_ns = BootClock.now_ns();
         let left = || METRICS_CACHE_TIME.saturating_sub(elapsed_since(began_ns));

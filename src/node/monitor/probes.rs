@@ -1,10 +1,11 @@
-//! Computes the answers to the health probes `/livez` and `/readyz`.
+//! Computes the answers to the health probes `/livez` and `/readyz`, from the state that this node's shards (per-core
+//! threads) have last reported. A probe does not query other nodes.
 //!
-//! A node is *live* unless one of its shards (per-core threads) hangs, because that is the only problem that a restart
-//! fixes. A node is *ready* if there is no [`Finding`].
+//! A node is *live* unless one of its shards hangs. A failed liveness probe usually causes a restart, so other problems
+//! only affect readiness.
 //!
-//! The answers do not depend on other nodes, with one exception. After a start, a node with TLS is not ready until it
-//! has learnt the clients' roles from group 0, the cluster's metadata group.
+//! A node is *ready* if there is no [`Finding`]. For example, a node with TLS is not ready after a start until it has
+//! learnt the clients' roles from group 0, the Raft group with the cluster's metadata.
 
 use super::snapshot::Snapshot;
 use margay_engine::codes::Code;

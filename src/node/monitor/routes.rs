@@ -55,6 +55,7 @@ pub type DescribeFn = fn(ClusterId, &[String]) -> Result<ClusterDescription, Str
 
 /// The state of a cluster, as the status page shows it.
 pub struct ClusterDescription {
+    /// The body of the response to `/page/cluster.json`.
     pub json: String,
     /// The number of Raft groups. The description is cached longer if there are more groups, because it costs more to
     /// collect.
@@ -65,6 +66,7 @@ pub(super) struct Routes {
     node: Rc<Node>,
     metrics: Rc<ResponseCache>,
     cluster: Rc<ResponseCache>,
+    /// Decides which `Host` headers are accepted.
     hosts: HostRule,
 }
 
@@ -93,8 +95,8 @@ impl Routes {
     }
 
     /// Answers a plain-text request on a port that requires TLS. The request is refused, unless it is a health probe
-    /// and `has_open_probes` is set. Such a probe gets only the verdict, because the findings would reveal details of
-    /// the cluster.
+    /// and `has_open_probes` is set. Such a probe gets only the verdict, such as "not ready". The reasons are left out,
+    /// because they would reveal details of the cluster.
     pub(super) fn answer_without_tls(
         &self,
         path: &str,
@@ -165,8 +167,8 @@ impl Routes {
         (status, verdict, findings)
     }
 
-    /// Returns the data about this node for the status page. It uses only cached samples, and waits neither for another
-    /// node nor for a shard.
+    /// Returns the data about this node for the status page. It uses only the state that the shards (the node's
+    /// per-core threads) have last reported, and waits neither for them nor for another node.
     fn own_state(&self) -> Value {
         let snapshot = self.node.snapshot();
         let (name, node) = match snapshot.first_sample().map(|sample| &sample.formation) {

@@ -20,7 +20,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
-/// The longest time between two checks for idle connections. Also the pause after a failed `accept`.
+/// How long to wait for a new connection before checking for idle connections anyway. The loop also pauses this long
+/// after a failed `accept`.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 struct Connection {
@@ -36,8 +37,8 @@ pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option
         let accepted = timeout(POLL_INTERVAL, listener.accept()).await;
         let before = epoch;
         epoch = tls.as_ref().map(|it| it.store.current().epoch());
-        // The epoch changes when a certificate authority is removed from the CA file. All connections are then closed,
-        // so that their clients must present their certificates again.
+        // `epoch` increases each time a certificate authority is removed from the trusted ones. All connections are
+        // then closed, so that their clients must present their certificates again.
         let is_over = |it: &mut Connection| {
             it.task.is_finished()
                 || elapsed_since(it.last_used_ns.get()) >= HTTP_IDLE
@@ -48,7 +49,7 @@ pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option
             Ok(Ok((socket, _))) => {
                 connections.push(Connection::spawn(socket, &routes, tls.clone()))
             }
-            // The host is out of file descriptors or memory. The shards (the node's per-core threads) report that.
+            // Most likely file descriptors or memory have run out. Pause instead of spinning.
             Ok(Err(_)) => sleep(POLL_INTERVAL).await,
             Err(_) => {}
         }
@@ -90,7 +91,7 @@ impl Connection {
             });
             let mut protocol = http1::Builder::new();
             protocol.max_buf_size(HTTP_HEAD_BYTES_MAX).half_close(true);
-            // An error here is the client's fault, and hyper has already sent an error response if it could.
+            // An error affects only this connection, and hyper has already sent an error response if it could.
             let _ = protocol
                 .serve_connection(TokioIo::new(socket), service)
                 .await;

@@ -13,8 +13,8 @@ use margay_engine::shard::{Counts, Inventory, KeyspaceInventory, ShardSample};
 pub(super) struct ShardView {
     /// The shard's latest sample. `None` until the shard has recovered its log and answered a poll.
     pub(super) sample: Option<ShardSample>,
-    /// The number of poll intervals without an answer since the latest sample. Without a sample, counting begins when
-    /// the shard has recovered its log, because a shard may hang before its first answer.
+    /// The number of poll intervals without an answer since the latest sample. Before the first sample, the count
+    /// starts when the shard has recovered its log. So a shard that hangs before its first answer is noticed too.
     ///
     /// Intervals are counted instead of measuring the time, so that no shard appears to hang after the whole process
     /// was suspended.
@@ -47,11 +47,14 @@ pub struct Snapshot {
     pub(super) inventory: Inventory,
     /// The number of groups that each shard leads, for the shards that are included in `inventory`.
     pub(super) leaders_by_shard: Vec<(margay_types::ShardId, u64)>,
+    /// The disk space, and the processor time and memory of the process.
     pub(super) usage: Usage,
     pub(super) up_seconds: f64,
     /// The maximum number of client connections per shard.
     pub(super) clients_max: usize,
+    /// The number of connections that failed because of TLS, summed over all shards.
     pub(super) tls_refusals: u64,
+    /// The number of connections that were closed because of a damaged or invalid frame, summed over all shards.
     pub(super) broken_frames: u64,
 }
 
@@ -60,13 +63,13 @@ impl Snapshot {
         self.shards.iter().filter_map(|shard| shard.sample.as_ref())
     }
 
-    /// Returns the sample of shard 0, which is the only shard to report some facts about the cluster.
+    /// Returns the sample of shard 0. Some fields, such as the list of other nodes, are filled in only by that shard.
     pub(super) fn first_sample(&self) -> Option<&ShardSample> {
         self.shards.first()?.sample.as_ref()
     }
 
     /// Returns the keyspaces (named sets of groups) that get their own series in the metrics. These are the
-    /// `METRICS_KEYSPACES_MAX` keyspaces that are closest to their size limit.
+    /// `METRICS_KEYSPACES_MAX` keyspaces that are closest to one of their limits.
     pub(super) fn keyspaces(&self) -> Vec<(&String, &KeyspaceInventory)> {
         let mut keyspaces: Vec<_> = self.inventory.keyspaces.iter().collect();
         let ratio = |keyspace: &KeyspaceInventory| keyspace.ratio.unwrap_or_default();

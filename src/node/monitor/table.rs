@@ -1,8 +1,9 @@
 //! Defines all metrics of a node in one table. The response to `/metrics`, the generated alerts and the generated
 //! dashboard are all based on this table.
 //!
-//! The names, types and labels of the metrics are a stable interface. No label identifies a group or a client, so the
-//! size of `/metrics` grows only with the number of shards (cores), of nodes, and of keyspaces up to a limit.
+//! The names, types and labels of the metrics are a stable interface. No label identifies a Raft group or a client, so
+//! `/metrics` stays small however many of them there are. Only a limited number of keyspaces (named sets of groups) get
+//! their own series.
 
 use super::probes::{findings, is_live};
 use super::snapshot::{ShardView, Snapshot};

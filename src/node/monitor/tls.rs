@@ -21,8 +21,11 @@ thread_local! {
 /// The TLS settings of the HTTP port, which determine the clients that it serves.
 #[derive(Clone)]
 pub struct HttpTlsPolicy {
+    /// The node's certificate, key and trusted authorities, which can be reloaded.
     pub store: Arc<Store>,
+    /// Whether TLS clients must present a certificate.
     pub clients: ClientCertificates,
+    /// Whether connections without TLS are served too.
     pub allows_plain: bool,
     /// Whether health probes are answered in plain text even if `allows_plain` is false.
     pub has_open_probes: bool,
@@ -32,8 +35,9 @@ pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
 
-/// A connection that is ready for HTTP.
+/// A connection that is ready for HTTP, with the decision whether its requests are served.
 pub(super) enum AdmittedSocket {
+    /// A connection, with or without TLS, whose requests may be served.
     Served(Box<dyn Socket>),
     /// A plain-text connection to a port that requires TLS. Its requests are refused, except for health probes if
     /// `has_open_probes` is set.

@@ -25,8 +25,8 @@ impl Clock for BootClock {
         waited.unwrap_or(0)
     }
 
-    /// Returns the CPU time of this thread, and how often it has slept. In a virtual machine, the CPU time excludes the
-    /// time that the hypervisor reports as stolen.
+    /// Returns the CPU time of this thread, and the number of times that it has slept. In a virtual machine, the CPU
+    /// time excludes the time that the hypervisor reports as stolen.
     fn thread_time(&self) -> Option<ThreadTime> {
         let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
         let sleep_count = u64::try_from(usage.voluntary_context_switches()).ok()?;

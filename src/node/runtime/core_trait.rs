@@ -1,11 +1,10 @@
 //! Defines `Core`, the interface through which an event loop reports events to its shard.
 //!
-//! Each shard of a node has its own thread and event loop. The loop works in *turns*: it calls `begin_turn`, then
-//! reports the events in the order in which they happened, and then calls `end_turn`. After that, it submits the
-//! messages and disk writes that the shard has queued. No call may block, and calls never overlap.
+//! A node is divided into *shards*, each with its own thread and event loop. The loop works in *turns*: it calls
+//! `begin_turn`, then reports the events, and then calls `end_turn`. After that, it submits the messages and disk
+//! writes that the shard has queued. No call may block, and calls never overlap.
 //!
-//! A *peer* is a shard of another node. A *hello* is the first message on a connection, and identifies its sender. A
-//! node is *blank* until it belongs to a cluster.
+//! A *peer* is a shard of another node. A *hello* is the first message on a connection, and identifies its sender.
 
 use margay_engine::codes::Code;
 use margay_engine::shard::{ConnectionId, NodeLocations, PeerId, Principal, SiblingMessage};
@@ -15,8 +14,8 @@ use margay_wire::hello::Counts;
 use margay_wire::{AnyCode, AnyFrame, Hello};
 use std::io;
 
-/// The identity that a shard presents to the other side of a connection. The cluster and the node id change once, when
-/// a blank node (one without a cluster) joins a cluster.
+/// The identity that a shard presents to the other side of a connection. `cluster` and `node` change once, when the
+/// node joins a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The id of the cluster, or zero while the node belongs to no cluster.
@@ -74,8 +73,14 @@ pub trait Core {
     /// Called when a client's or an operator's connection has closed. Its id is not reused.
     fn on_client_closed(&mut self, connection: ConnectionId);
 
-    /// Decides whether the process with the given boot id may connect as a peer. The counts are the numbers of address
-    /// changes and forced recoveries that the process has reported. They help to recognise a copy of a node.
+    /// Decides whether the process with the given boot id may connect as a peer.
+    ///
+    /// `_counts` has two numbers from the peer's hello. They help to recognise a process that runs on a copy of a
+    /// node's data directory:
+    ///
+    /// * how many times the peer's node has moved to a new address;
+    /// * how many *forced recoveries* it knows of, in which an operator let the cluster's metadata group continue
+    ///   without its quorum.
     ///
     /// # Errors
     /// Returns the code with which the connection is refused.
@@ -88,8 +93,8 @@ pub trait Core {
         Ok(())
     }
 
-    /// Returns the addresses and counts that are needed to detect two processes which claim to be the same node, for
-    /// example after a data directory was copied.
+    /// Returns the addresses and `Counts` with which the runtime detects two processes that claim to be the same node,
+    /// for example after a data directory was copied.
     fn node_locations(&self) -> NodeLocations {
         NodeLocations::default()
     }
@@ -118,9 +123,11 @@ pub trait Core {
     /// Called when the connection to a peer has closed. Messages that were in flight on it are lost.
     fn on_peer_down(&mut self, peer: PeerId);
 
-    /// Returns the *introduction* of this node: a frame with its table of the cluster's nodes. The frame is sent to a
-    /// node of the same cluster that cannot become a peer, because one of the two nodes does not know the other. An
-    /// empty vector means that there is nothing to send.
+    /// Returns the *introduction* of this node: a frame with its table of the cluster's nodes. An empty vector means
+    /// that there is nothing to send.
+    ///
+    /// Two nodes of a cluster cannot become peers if one does not know the other. The runtime then sends this frame
+    /// instead.
     fn introduction(&self) -> Vec<u8> {
         Vec::new()
     }

@@ -99,7 +99,7 @@ pub enum RuntimeError {
         /// The lowest limit that is enough.
         needed: u64,
     },
-    /// The kernel refused a thread, a ring or an eventfd. Its error says which limit was reached.
+    /// The kernel refused a resource or a call that the runtime needs, such as a thread, an io_uring or an eventfd.
     #[error("cannot {what}: {source}")]
     Kernel {
         /// What the server tried to do, such as `start the I/O driver`.
@@ -123,10 +123,11 @@ pub enum RuntimeError {
         /// The panic's message.
         message: String,
     },
-    /// The shard could not start: its log cannot be recovered, or its configuration is refused.
+    /// A part of the server could not start. For example, a shard's log cannot be recovered, its configuration is
+    /// refused, or the HTTP port cannot be opened.
     #[error("{message}")]
     Core {
-        /// The reason why the shard could not start.
+        /// The reason why the part could not start.
         message: String,
         /// The error code that identifies the reason.
         code: Code,

@@ -1,4 +1,4 @@
-//! Creates segment files and fills them with zeros, and creates new logs.
+//! Creates the files of a log (its *segments*) and fills them with zeros, and creates new logs.
 //!
 //! The file system records which parts of a preallocated file have been written. So the first write to each part also
 //! causes a metadata write, and a durable write waits for both. To avoid that delay, a segment is *filled* with zeros
@@ -7,7 +7,7 @@
 //! A segment's *generation* increases each time its file is reused. Generation 0 marks a file that was only allocated:
 //!
 //! ```text
-//!   reserve     allocates the file's space, without writing     generation 0, until the file is reused or filled
+//!   allocate    allocates the file's space, without writing     generation 0, until the file is reused or filled
 //!   fill        writes the whole file once                      generation 1 and later
 //! ```
 //!
@@ -15,7 +15,7 @@
 //! for emergencies. [`super::spares`] fills further segments while the log is already in use.
 //!
 //! A log that grows faster than segments can be filled would write every byte twice. So for such a log, filling stops
-//! early. The segment still gets generation 1, and the log's own large batches write the rest of the file.
+//! early. The segment still gets generation 1, and the log's own large writes cover the rest of the file.
 
 use crate::limits;
 use crate::storage::device::background_io::BackgroundIo;
@@ -34,7 +34,9 @@ use std::time::Duration;
 /// How filling continues after a piece has been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FillPace {
+    /// The next piece is written without a pause.
     AtOnce,
+    /// The next piece is written after this pause.
     After(Duration),
     /// Filling ends early. The rest of the file is only allocated, and also reads as zeros.
     Stop,

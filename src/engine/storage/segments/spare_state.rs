@@ -1,11 +1,14 @@
 //! Holds the state that a log shares with the background task of [`super::spares`], and chooses the task's next step.
 //!
-//! A *spare* is an empty segment that is ready for use. The log takes spares, and hands back the segments that it has
-//! freed. The task turns freed segments into spares, creates new spares, and removes surplus spares.
+//! The log's files are called *segments*, and a *spare* is an empty segment that is ready for use. When its current
+//! segment is full, the log switches to a spare. It hands back the segments that it has freed. The task turns freed
+//! segments into spares, creates new spares, and removes surplus spares.
 //!
-//! A spare is *filled* if its file has been written once, normally with zeros, which makes durable writes faster. The
-//! *reserve* is the last spare, which ordinary entries may not use. A segment is *listed* if it is in the manifest, the
-//! file that names all segments of the log.
+//! * A spare is *filled* if its file has been written once, normally with zeros. That makes durable writes faster.
+//! * The *reserve* is the last spare. Ordinary entries may not use it.
+//! * A segment is *listed* if it is in the manifest, the file that names all segments of the log.
+//! * A segment's *generation* increases each time its file is reused.
+//! * A *review* happens after the log has taken several spares. It finds the spares that stayed unused in that period.
 
 use crate::limits;
 use crate::storage::contents::SpareSegment;
@@ -33,24 +36,28 @@ pub(crate) struct FreedSegment<F> {
 pub(crate) struct SpareState<F> {
     /// The segments that the next manifest must list, by number.
     pub(super) entries: BTreeMap<u32, SegmentEntry>,
+    /// The spares that the log can take.
     pub(super) ready: VecDeque<SpareSegment<F>>,
+    /// The segments that wait to be recycled, in the order in which they were freed.
     freed: VecDeque<FreedSegment<F>>,
-    /// The numbers of the segments whose files were deleted while they were not ready spares. These segments are not
-    /// recycled.
+    /// The numbers of the segments whose files were deleted from outside while they were in use or waiting to be
+    /// recycled. These segments are not recycled.
     deleted: BTreeSet<u32>,
-    /// Damaged or deleted segments that the log has given up, but that the manifest on disk may still list.
+    /// Damaged or deleted segments that the log no longer uses, but that the manifest on disk may still list under
+    /// their old generation.
     pub(crate) unlisting: Vec<SegmentName>,
     /// Whether a segment file was found to be deleted. If so, the task checks that each file still exists before it
     /// becomes a spare.
     pub(super) has_lost_files: bool,
+    /// The number of spares that the task tries to keep ready.
     wanted: usize,
     segments_max: usize,
-    /// The total number of segments for which the disk had space at the last measurement, including the segments that
-    /// were listed then.
+    /// The number of listed segments plus the number of further segments that fitted on the disk, both at the last
+    /// measurement of the free space.
     segments_possible: usize,
-    /// The number of spares taken since the last review. Each review counts the spares that were not needed since the
-    /// previous review, using `fewest_ready`, the lowest number of ready spares in that period.
+    /// The number of spares taken since the last review.
     taken: usize,
+    /// The lowest number of ready spares since the last review.
     fewest_ready: usize,
     /// The number of spares that the last review found to be surplus, and that are still to be removed.
     pub(super) excess_count: usize,
@@ -60,11 +67,12 @@ pub(crate) struct SpareState<F> {
     pub(super) surplus: Option<SurplusSegment<F>>,
     /// Whether the disk has so little free space that the removal of surplus spares is sped up.
     pub(super) is_space_needed: bool,
-    /// The remaining number of segment switches during which filling is skipped, because the log used segments faster
+    /// The remaining number of segment switches during which filling stops early, because the log used segments faster
     /// than they were filled.
     pub(super) outrun_switches: usize,
     /// Whether the directory may contain an unlisted file that an earlier run of the process was filling or removing.
     pub(super) may_have_orphans: bool,
+    /// Whether the background task is running.
     pub(super) is_running: bool,
     /// Whether the last attempt to create a segment failed because the disk was full.
     pub(super) is_disk_full: bool,
@@ -78,11 +86,17 @@ pub(crate) struct SpareState<F> {
 /// The next piece of work for the background task.
 #[derive(Debug)]
 pub(super) enum SpareStep<F> {
+    /// Write the manifest.
     List,
+    /// Turn a freed segment, or a spare that was never filled, into a ready spare.
     Recycle(FreedSegment<F>),
+    /// Remove a surplus spare from the manifest, and begin to free its space.
     Unlist(SurplusSegment<F>),
+    /// Free the next piece of a surplus spare's file.
     Shrink(SurplusSegment<F>),
+    /// Create and fill a new segment with this number.
     Fill(u32),
+    /// Look for an unlisted file that an earlier run of the process left behind, and begin to remove it.
     RemoveOrphan,
 }
 
@@ -138,7 +152,7 @@ impl<F: Clone> SpareState<F> {
     }
 
     /// Called when the log has used up a segment and has taken the next spare. If at most the reserve is left, the log
-    /// is using segments faster than they are filled, so filling is skipped for the next few switches.
+    /// is using segments faster than they are filled, so filling stops early for the next few switches.
     pub(crate) fn on_used_up(&mut self) {
         self.outrun_switches = match self.ready.len() > limits::RESERVE_SEGMENTS {
             true => self.outrun_switches.saturating_sub(1),
@@ -146,7 +160,8 @@ impl<F: Clone> SpareState<F> {
         };
     }
 
-    /// Changes the number of extra spares, which are wanted in addition to the usual spares, from `before` to `now`.
+    /// Changes the number of spares that the log wants on top of the configured number. `before` is the previous extra
+    /// number, and `now` the new one.
     pub(crate) fn set_extra_wanted(&mut self, before: usize, now: usize) {
         self.wanted = self.wanted - before + now;
     }

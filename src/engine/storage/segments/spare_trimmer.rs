@@ -1,5 +1,5 @@
-//! Decides how many *spares* (empty, preallocated segments) a log can remove because it has become quiet, or because
-//! groups were deleted.
+//! Decides how many *spares* a log can remove because it has become quiet, or because groups were deleted. A spare is
+//! an empty, preallocated *segment* (file of the log).
 //!
 //! [`super::spares`] reviews the number of spares only after the log has used several segments, which can take a quiet
 //! log weeks. Until then, the segments from an earlier burst of writes would stay on disk. So this module also marks
@@ -10,9 +10,9 @@
 //! | busy | none | as many spares as the deleted groups filled |
 //! | quiet | those beyond a small working set | all beyond the wanted number |
 //!
-//! The working set consists of the wanted spares, and the segments that a log with small states cycles through between
-//! checkpoints. So neither a busy log nor a slow log with small states removes segments that it would soon have to
-//! create again.
+//! The *wanted* number is the number of spares that the log tries to keep ready. The working set adds the few segments
+//! that a log cycles through between two checkpoints (snapshots) if these are small. Removing those would be pointless,
+//! because the log would soon have to create them again.
 
 use crate::limits::SEGMENTS_BEFORE_CHECKPOINT;
 use std::time::Duration;
@@ -22,8 +22,8 @@ use std::time::Duration;
 ///
 /// Test: `a_quiet_log_gives_back_what_a_burst_took`.
 const QUIET_MS: u64 = 10_000;
-/// The highest write rate of a quiet log. The log may get ahead of this rate by one second's worth of bytes. Idle
-/// sessions stay below the rate, even though each of their entries is padded to whole disk blocks.
+/// The highest write rate of a quiet log. The log may get ahead of this rate by one second's worth of bytes. The
+/// entries that keep idle client sessions alive stay below the rate, even though each is padded to whole disk blocks.
 pub(super) const QUIET_BYTES_PER_SECOND: u64 = 512 << 10;
 /// For this long after a deletion, the log removes the spares that the deleted groups leave behind.
 ///
@@ -35,10 +35,10 @@ const AFTER_DELETION_MS: u64 = 60_000;
 pub(crate) struct SpareTrimmer {
     /// The time since the last burst of writes.
     quiet: Duration,
-    /// The part of the log's written bytes that is accounted for. It includes checkpoint chunks, which are added in
-    /// advance so that they do not count as load. `ahead_bytes` is the amount by which the other writes exceed the rate
-    /// of a quiet log.
+    /// The number of the log's written bytes that `on_time` has already seen. Checkpoint data is added in advance, so
+    /// that it does not count as load.
     counted_bytes: u64,
+    /// The number of bytes by which the load has run ahead of `QUIET_BYTES_PER_SECOND`.
     ahead_bytes: u64,
     deletions: Option<RecentDeletions>,
 }
@@ -48,9 +48,9 @@ pub(crate) struct SpareTrimmer {
 struct RecentDeletions {
     since_last: Duration,
     deleted_bytes: u64,
-    /// The number of whole segments in `deleted_bytes`. `removed_count` is the number of spares removed since the first
-    /// of these deletions.
+    /// The number of whole segments in `deleted_bytes`.
     deleted_count: usize,
+    /// The number of spares removed since the first of these deletions.
     removed_count: usize,
 }
 
@@ -79,8 +79,8 @@ impl SpareTrimmer {
         self.counted_bytes += bytes as u64;
     }
 
-    /// Records the deletion of a group of `bytes` bytes. The sizes of recent deletions add up, for example those of all
-    /// groups of a keyspace.
+    /// Records the deletion of a group of `bytes` bytes. The sizes of recent deletions add up, so that several small
+    /// groups count like one large group.
     pub(crate) fn on_deleted(&mut self, bytes: u64, segment_bytes: u64) {
         let deletions = self.deletions.get_or_insert_default();
         deletions.since_last = Duration::ZERO;

@@ -55,6 +55,7 @@ pub(crate) struct Spares<D: Disk> {
     directory: PathBuf,
     log_id: u32,
     segment_bytes: u64,
+    /// The default pause between two writes of zeros. The pauses of a removal are derived from it.
     pause: Duration,
     state: Rc<RefCell<SpareState<D::File>>>,
     /// The log's manifest. `None` while the task runs, because the task takes it.
@@ -168,8 +169,8 @@ impl<D: Disk> Spares<D> {
         if was_unfilled {
             let filled = write_zeros(&self.disk, &file, self.segment_bytes, || self.pace()).await;
             match filled {
-                // A full disk is not an error here. The segment's space is already allocated, and slower writes to an
-                // unfilled segment are better than none.
+                // A full disk is not an error here. The segment's space is already allocated, so it can be used
+                // unfilled, although writes to it are slower.
                 Err(error) if error.kind() != io::ErrorKind::StorageFull => {
                     let path = segment_path(&self.directory, name.number);
                     return Err(StorageError::io("fill", &path, error));
@@ -279,12 +280,11 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// Decides how filling continues after a piece. Filling stops if the log has recently used segments faster than
-    /// they were filled.
+    /// Decides how filling continues after a piece:
     ///
-    /// Otherwise filling pauses between pieces, as long as there is a spare besides the last one, which is reserved for
-    /// emergencies. Without such a spare the log may soon have to stop, which is worse than writes that are slowed down
-    /// by filling.
+    /// * It stops if the log has recently used segments faster than they were filled.
+    /// * Otherwise it pauses if the log has a spare besides the one that is reserved for emergencies.
+    /// * Otherwise it continues at once. That slows the log's writes down, but running out of spares would stop them.
     fn pace(&self) -> FillPace {
         let state = self.state.borrow();
         if state.outrun_switches > 0 {

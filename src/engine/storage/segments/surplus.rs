@@ -1,13 +1,14 @@
-//! Removes the file of a surplus *spare* (an empty, preallocated segment) slowly, after the log's manifest has stopped
-//! listing it.
+//! Slowly removes the file of a *spare* (an empty, preallocated file of the log) that is no longer needed. The log's
+//! manifest (its list of files) has already stopped listing it.
 //!
 //! With the mount option `discard`, the file system passes freed space on to the device, and durable writes wait
 //! meanwhile. Every burst of writes leaves surplus spares, and their space is not urgently needed as long as the disk
 //! has plenty. So the space is freed in small pieces, by punching holes with pauses in between.
 //!
-//! The first piece contains the segment header. An interrupted removal therefore leaves an unlisted file that starts
+//! The first piece contains the file's header. An interrupted removal therefore leaves an unlisted file that starts
 //! with zeros, as an interrupted creation does. After a restart, the log removes such files, and leaves other unlisted
-//! files alone. If the header survives a crash, the file stays until a new segment gets its number.
+//! files alone. If a crash undoes the first hole, the file keeps its header, and stays until a new file gets its
+//! number.
 
 use crate::limits::{REMOVE_BYTES, REMOVE_PAUSES, SEGMENT_HEADER_BYTES, SURPLUS_SHARE};
 use crate::storage::device::block::{Block, is_blank};

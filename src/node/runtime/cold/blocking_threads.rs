@@ -1,7 +1,8 @@
-//! Runs blocking calls on helper threads, so that the event loops of the shards never block.
+//! Runs blocking calls on helper threads, so that they do not block the event loops of the shards (the per-core
+//! threads).
 //!
-//! A core (the thread of a shard) sends a `Job`, and later receives a `JobAnswer` in its mailbox. One thread, `helper`,
-//! lists directories and reads the free disk space. It also starts a new thread for each long computation.
+//! A shard sends a `Job`, and later receives a `JobAnswer` in its mailbox. One thread, `helper`, lists directories and
+//! reads the free disk space. It also starts a new thread for each long computation.
 //!
 //! A DNS lookup may take half a minute to time out. Each host name is therefore resolved on its own thread, so that a
 //! slow lookup delays neither the log's file operations nor the lookups of other peers.
@@ -25,8 +26,9 @@ use std::thread::JoinHandle;
 /// Test: `so_many_jobs_wait_and_one_more_fails_until_there_is_room`.
 const JOBS_MAX: usize = 1024;
 
-/// The maximum number of host names that have a resolver thread, which is more than a cluster has nodes. When a further
-/// name is requested, the existing threads finish their queued jobs and exit.
+/// The maximum number of host names that have a resolver thread. It exceeds the number of nodes in a cluster. When a
+/// further name is requested, all existing resolver threads finish their queued jobs and exit, and new ones are started
+/// on demand.
 const RESOLVER_THREADS_MAX: usize = 256;
 
 /// A call that may block.
@@ -61,7 +63,7 @@ pub(crate) enum JobAnswer {
     Listed(io::Result<Vec<String>>),
     /// The free space in bytes.
     FreeBytes(io::Result<u64>),
-    /// Whether the thread of a computation was started. The computation itself may still be running.
+    /// The result of starting the thread for a computation. The computation itself may still be running.
     Spawned(io::Result<()>),
 }
 
@@ -73,10 +75,12 @@ struct JobRequest<T> {
     answer_to: MailboxSender<T>,
 }
 
-/// A handle through which a core sends jobs to the helper threads. The threads exit when the last handle has been
-/// dropped and they have finished their jobs.
+/// A handle through which a shard sends jobs to the helper threads. The threads exit when the last handle has been
+/// dropped and they have finished their jobs. `T` is the type of the messages in a shard's mailbox.
 pub(crate) struct BlockingThreads<T> {
+    /// The queue of the `helper` thread, for all jobs except lookups.
     files: SyncSender<JobRequest<T>>,
+    /// The queue of the thread that passes lookups on to the resolver threads.
     lookups: SyncSender<JobRequest<T>>,
 }
 

@@ -1,9 +1,12 @@
-//! Implements the engine's `Disk` trait on top of the *ring*, which is the asynchronous I/O driver of a core (the
-//! thread of a shard).
+//! Implements the engine's `Disk` trait on top of the *ring*, the asynchronous I/O driver of one shard (per-core
+//! thread).
 //!
-//! A durable log write is queued here, and the event loop submits it to the ring directly. All other operations are
-//! *cold*: they are futures that run in background tasks, and are submitted through `ColdIo`. Listing a directory and
-//! reading the free space are blocking calls, which run on the helper thread.
+//! Operations take one of three paths:
+//!
+//! * A durable log write is queued here, and the shard's event loop submits it to the ring directly.
+//! * Other file operations are *cold*: they are futures that run in background tasks, and reach the ring through
+//!   `ColdIo`.
+//! * Listing a directory and reading the free space are blocking calls, which run on a helper thread.
 
 use super::blocking_threads::{Job, JobAnswer};
 use super::io::{ColdIo, OperationResult};
@@ -39,12 +42,13 @@ pub(crate) type QueuedWrite = (WriteToken, Operation);
 pub struct RingDisk {
     io: Rc<ColdIo>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
-    /// Paces background I/O across the shards of the node. `None` if the node has only one shard.
+    /// Spaces out the background I/O of the node's shards, so that their rates do not add up. `None` if the node has
+    /// only one shard.
     background_budgets: Option<Arc<BackgroundIoBudgets>>,
     /// The configured IOPS and bandwidth limits of the disk, if any.
     budget: Option<Arc<DiskBudget>>,
-    /// Whether the log has started a durable write. Until then, there are no commands that other I/O could delay, so
-    /// recovery reads without a rate limit.
+    /// Whether the log has started a durable write. Until then, `budget` is not applied to reads and writes, so
+    /// recovery runs at full speed. There are no client commands yet that it could delay.
     has_written: Rc<Cell<bool>>,
     access: FileAccess,
 }
@@ -275,7 +279,7 @@ impl Disk for RingDisk {
     }
 
     fn book_pause(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
-        // Removing a file transfers no bytes, so it is not booked against the disk's limits.
+        // Removing a file transfers no bytes, so it does not count against the disk's limits.
         if let Some(budget) = self
             .budget
             .as_ref()

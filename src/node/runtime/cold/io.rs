@@ -79,14 +79,19 @@ pub(crate) enum Request {
 
 /// The state that the cold tasks of a core share with its event loop.
 pub(crate) struct ColdIo {
+    /// One slot for each operation or job, from its start until its result is taken or discarded.
     waiting: RefCell<Slots<WaitState>>,
     requests: RefCell<VecDeque<Request>>,
     jobs: RefCell<VecDeque<(Key, Job)>>,
+    /// The wakers of the tasks whose results have arrived, oldest first.
     ready: RefCell<VecDeque<Waker>>,
+    /// New tasks that have not been passed to the executor yet.
     spawned: RefCell<VecDeque<ColdTask>>,
     polls: Cell<u64>,
+    /// The number of spawned tasks that have not ended.
     live: Cell<usize>,
     stopping: Cell<bool>,
+    /// Whether a task was woken since the last call of `take_woken`.
     woken: Arc<AtomicBool>,
 }
 
@@ -222,7 +227,8 @@ impl ColdIo {
         self.woken.swap(false, Ordering::Relaxed)
     }
 
-    /// Returns how often tasks have been polled. If the count is unchanged after the loop has yielded, no task ran.
+    /// Returns the total number of polls of all tasks. If the count is unchanged after the loop has yielded, no task
+    /// ran.
     pub(crate) fn polls(&self) -> u64 {
         self.polls.get()
     }

@@ -1,8 +1,10 @@
 //! Accepts connections on the node's listening socket, which all cores (the threads of the shards) share.
 //!
 //! The kernel wakes only one waiter for each new connection. If all cores waited, it could choose a core that hangs. So
-//! only the first core keeps accept operations pending. The other cores help if it falls behind: they poll the socket
-//! at each 10 ms tick, and if connections are queued at two ticks in a row, they accept the queued connections.
+//! only the first core keeps accept operations pending.
+//!
+//! The other cores help if the first core falls behind or hangs. They poll the socket at each 10 ms tick. If
+//! connections are queued at two ticks in a row, they accept the queued connections.
 
 use super::core_loop::{CoreLoop, LoopParts, Stage};
 use crate::runtime::core_trait::Core;

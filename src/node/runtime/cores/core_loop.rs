@@ -13,8 +13,8 @@
 //!
 //! Invariants:
 //! * The I/O of a turn is submitted to the kernel before cold tasks run.
-//! * After cold tasks have run, the loop blocks only once a yield has run no task. A task that was woken by another
-//!   task may still be in the executor's queue, behind the loop.
+//! * The loop does not block in an iteration in which a cold task ran. That task may have woken another task, which is
+//!   still waiting in the executor's queue.
 //! * Unless the ring itself fails, the loop ends only when all operations in the ring have completed and no cold task
 //!   can make progress.
 
@@ -69,6 +69,7 @@ pub(crate) struct TaskHooks<'a, Y> {
 /// The resources from which a `CoreLoop` is built.
 pub(crate) struct LoopParts<C> {
     pub(crate) ring: Ring,
+    /// The queues that the loop shares with the cold tasks.
     pub(crate) io: Rc<ColdIo>,
     pub(crate) disk: RingDisk,
     pub(crate) network: Network,
@@ -87,13 +88,14 @@ pub(crate) struct LoopParts<C> {
 /// The event loop of one core.
 pub(crate) struct CoreLoop<C> {
     pub(crate) parts: LoopParts<C>,
+    /// A sender for this core's own mailbox, to which helper threads send their answers.
     pub(crate) sender: MailboxSender<MailboxMessage<C>>,
     /// The shard. `None` until its creation has succeeded.
     pub(crate) core: Option<C>,
     pub(crate) stage: Stage,
     pub(crate) failure: Option<RuntimeError>,
-    /// The results of durable writes that completed while the shard was being created. Like the other `early_*` lists,
-    /// they are delivered when the shard is ready.
+    /// The results of durable writes that completed while the shard was being created. The contents of all `early_*`
+    /// lists are delivered when the shard is ready.
     pub(crate) early_writes: Vec<(WriteToken, io::Result<usize>)>,
     /// Closures that other threads sent to run on the shard, and that arrived before the shard was ready.
     pub(crate) early_visits: Vec<ShardVisitor<C>>,
@@ -218,8 +220,8 @@ impl<C: Core + 'static> CoreLoop<C> {
     /// Starts the timer for the next tick. It is due one `TICK` after the previous tick was due, or immediately if that
     /// time has already passed.
     ///
-    /// The ring gets a duration and not a deadline. The ring uses the host's clock, which differs from the clock of a
-    /// process in a time namespace.
+    /// The timer is set with a duration and not a deadline. A deadline would refer to the host's clock, which differs
+    /// from this process's clock inside a Linux time namespace.
     fn arm_tick(&mut self, now_ns: u64) {
         self.next_tick_ns = (self.next_tick_ns + nanoseconds(TICK)).max(now_ns);
         let wait_ns = self.next_tick_ns - BootClock.now_ns().min(self.next_tick_ns);

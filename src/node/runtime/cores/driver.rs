@@ -1,9 +1,11 @@
-//! Chooses the I/O driver (io_uring or epoll), once for all shards and before any log is opened.
+//! Chooses the I/O driver (io_uring or epoll), once for all shards (per-core threads) and before any log is opened.
 //!
 //! Unless epoll is configured, each shard creates the io_uring that it will really use, and tests it with a receive
 //! operation. A smaller test would miss resource limits that are charged per ring, and kernels that refuse one of the
-//! required features. If the test fails on any shard, all shards use epoll, or the start fails if `io.driver` requires
-//! io_uring.
+//! required features.
+//!
+//! If the test fails on any shard, all shards use epoll. If the setting `io.driver` requires io_uring, the start fails
+//! instead.
 
 use crate::config::Driver;
 use crate::runtime::error::RuntimeError;
@@ -20,7 +22,9 @@ use std::sync::{Arc, OnceLock};
 #[derive(Clone)]
 pub(super) struct DriverChoice {
     configured: Driver,
+    /// The first failure of any shard's io_uring test.
     refusal: Arc<OnceLock<UringRefusal>>,
+    /// The barrier at which the shards wait until all have finished their tests.
     trying: WaitGroup,
 }
 

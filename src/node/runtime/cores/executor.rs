@@ -1,4 +1,5 @@
-//! Starts the shards of a node, and waits for them to stop.
+//! Starts the shards of a node, and waits for them to stop. A *shard* is the part of a node that runs on one core, with
+//! its own log.
 //!
 //! `Executor::start` binds the node's port and spawns one thread for each shard. Each thread creates its I/O driver,
 //! and runs an event loop (`CoreLoop`). The shard itself is created by an async task on that loop, because recovering
@@ -145,6 +146,7 @@ pub struct Executor<C> {
     senders: Vec<MailboxSender<MailboxMessage<C>>>,
     counters: Vec<Arc<LoopCounters>>,
     threads: Vec<JoinHandle<Result<Option<Code>, RuntimeError>>>,
+    /// The helper thread, which makes blocking file system calls for the shards.
     files_thread: JoinHandle<()>,
     shutdown: ShutdownWatch,
 }
@@ -155,6 +157,7 @@ struct ShardLaunch<C> {
     shard: ShardId,
     address: SocketAddr,
     listener: OwnedFd,
+    /// The pacing of background I/O that all shards share. `None` if there is only one shard.
     budgets: Option<Arc<BackgroundIoBudgets>>,
     mailbox: Mailbox<MailboxMessage<C>>,
     blocking_threads: BlockingThreads<MailboxMessage<C>>,
@@ -251,8 +254,8 @@ impl<C: Core + 'static> Executor<C> {
 
     /// Blocks until a stop signal arrives or any shard ends. Then asks all shards to stop, and waits for their threads.
     ///
-    /// A shard that has not ended after 15 seconds, plus any extra time that a shard has requested, is abandoned. The
-    /// caller should therefore exit the process after this call.
+    /// The wait ends after 15 seconds, plus any extra time that a shard has requested. Threads that are still running
+    /// then are abandoned, so the caller should exit the process after this call.
     ///
     /// # Errors
     /// Fails if the thread of a shard returned an error or panicked. If several did, returns the error of the shard
@@ -317,8 +320,7 @@ impl<C: Core + 'static> ShardLaunch<C> {
     fn file_options(&self) -> FileOptions {
         FileOptions {
             access: self.config.access,
-            // An idle log makes one extra write in addition to its batches: the *witness* record, which states that the
-            // earlier batches are durable.
+            // An idle log makes one additional write, which records that its earlier writes are durable.
             writes_max: self.config.writes_in_flight + 1,
             directory_lock: self.config.directory_lock.clone(),
             unpin: || avoid_shard_cores(&[]),

@@ -14,8 +14,8 @@
 //! Sibling messages, sockets and visits that arrive while the shard is still starting are buffered until it is ready.
 //!
 //! If the destination's mailbox is full, the sending core keeps its sibling messages and sockets, and retries in each
-//! turn (iteration of its event loop). The sender still goes to sleep in between, so that it does not spin because
-//! another core hangs. The 10 ms tick ensures that it retries soon.
+//! turn (iteration of its event loop). The sender may sleep between retries. Otherwise a hung core would make it spin.
+//! The 10 ms tick ensures that it retries soon.
 
 use super::core_loop::{CoreLoop, LoopParts, Stage};
 use super::mailbox_message::MailboxMessage;
@@ -57,8 +57,9 @@ impl<C: Core + 'static> CoreLoop<C> {
         });
     }
 
-    /// Sends accepted sockets to the cores whose shards they are addressed to. If the destination cannot take a socket,
-    /// the socket waits here for a retry. It is refused if `HANDED_SOCKETS_MAX` sockets are already waiting.
+    /// Sends each connection that this core has accepted, but that is meant for another shard, to that shard's core. If
+    /// the destination cannot take a socket, the socket waits here for a retry. It is refused if `HANDED_SOCKETS_MAX`
+    /// sockets are already waiting.
     pub(crate) fn hand_sockets_over(&mut self, now_ns: u64) {
         let LoopParts {
             network, shards, ..
@@ -113,7 +114,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             },
             MailboxMessage::Visit(visit) => match &mut self.core {
                 Some(core) => visit(core),
-                // Beyond this limit, the visit is dropped. Its sender waits for the answer with a timeout.
+                // Beyond this limit, the visit is dropped, even a forced one. A sender that expects an answer sees its
+                // channel close.
                 None if self.early_visits.len() < MAILBOX_MESSAGES_MAX => {
                     self.early_visits.push(visit)
                 }

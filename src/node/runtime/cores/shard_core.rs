@@ -61,8 +61,8 @@ pub struct ShardCore {
     security: Option<Arc<Security>>,
     ticks: u64,
     lacks_security_mode: bool,
-    /// Whether the warning that the node's certificate names another cluster has been logged. Reset when the warning no
-    /// longer applies.
+    /// Whether the node's certificate named another cluster at the last check. The warning about that is logged only
+    /// when this becomes `true`.
     has_foreign_certificate: bool,
 }
 
@@ -89,8 +89,8 @@ impl ShardCore {
         self
     }
 
-    /// Sets whether the node has a certificate but no `security.mode` setting, which leaves it unprotected. The first
-    /// shard then reports this as a problem in `health`. Call this before `with_security`, which sends the report.
+    /// Sets whether the node has a certificate but no `security.mode` setting, which leaves it without TLS. The first
+    /// shard then reports this to `margay health`. Call this before `with_security`, which passes it on to the shard.
     pub fn lacking_security_mode(mut self, is_lacking: bool) -> Self {
         self.lacks_security_mode = is_lacking && self.facts.shard == ShardId::FIRST;
         self

@@ -1,6 +1,7 @@
 //! Waits until a node should stop, and limits how long its shutdown may take.
 //!
-//! The waiting is done on a thread that runs no shard, so a hung shard cannot keep the process alive.
+//! The node's work runs in *shards*, each on its own thread. The waiting is done on another thread, so a hung shard
+//! cannot keep the process alive.
 //!
 //! ```text
 //!   running ── a signal, or a shard has ended ──> stopping ── all shards have ended, or END_TIMEOUT ──> over
@@ -27,6 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Detects when the node should stop, and tracks which of its shards have ended.
 pub(super) struct ShutdownWatch {
+    /// A descriptor that becomes readable when a stop signal arrives.
     signals: Option<OwnedFd>,
     shared: Arc<Shared>,
 }
@@ -34,6 +36,7 @@ pub(super) struct ShutdownWatch {
 struct Shared {
     /// An eventfd that becomes readable when any shard has ended.
     wake_fd: OwnedFd,
+    /// Whether each shard has ended, by shard number.
     has_ended: Box<[AtomicBool]>,
 }
 

@@ -19,8 +19,10 @@ use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
 
 impl<C: Core + 'static> CoreLoop<C> {
-    /// Returns whether the core is draining and the kernel has completed all its operations. Called when no background
-    /// task can make progress, so tasks that still exist will be dropped. A warning is logged if there are any.
+    /// Returns whether the core is draining and the kernel has completed all its operations.
+    ///
+    /// The loop calls this only when no background task can make progress, and ends if the result is `true`. Tasks that
+    /// still exist are dropped then, so this function logs a warning about them.
     pub(crate) fn is_drained(&self) -> bool {
         let is_drained =
             matches!(self.stage, Stage::Draining) && self.parts.ring.started_count() == 0;

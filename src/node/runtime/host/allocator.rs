@@ -1,8 +1,10 @@
 //! The global allocator for servers (mimalloc), and its tuning.
 //!
-//! The allocator counts the bytes in use, because the resident size of the process hardly falls when scattered
-//! allocations are freed. A background thread returns free memory to the kernel, so that the shards are not stalled by
-//! that work.
+//! The allocator counts the bytes in use. The resident size of the process is a poor measure of them, because it hardly
+//! falls when scattered allocations are freed.
+//!
+//! A background thread returns free memory to the kernel, so that this work does not stall the shards (the per-core
+//! threads that serve requests).
 
 use super::root::HostRoot;
 use libmimalloc_sys as allocator;
@@ -82,13 +84,13 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 const ARENA_RESERVE: allocator::mi_option_t = 23;
 /// The size of an arena is a multiple of this value.
 const ARENA_BYTES_MIN: u64 = 32 << 20;
-/// The largest arena that is reserved in advance. If the resource limits allow more, mimalloc's default arenas are
-/// small enough in comparison.
+/// The largest arena that is reserved in advance. If the resource limits leave more than this, nothing is reserved,
+/// because mimalloc's own reservations are then small compared with the limits.
 const ARENA_BYTES_MAX: u64 = 8 << 30;
 /// The number of mimalloc's option for how many partly used pages a thread keeps for each block size.
 const PAGE_MAX_RECLAIM: allocator::mi_option_t = 41;
-/// The value for `PAGE_MAX_RECLAIM`. [`abandon_thread_pages`] visits each free block in the pages that a thread keeps.
-/// Without this limit, that takes up to 0.5 s per GiB.
+/// The value for `PAGE_MAX_RECLAIM`. It bounds the work of [`abandon_thread_pages`], which visits each free block in
+/// the thread's pages. Without the limit, that takes up to 0.5 s per GiB.
 const OWN_PAGES_MAX: std::ffi::c_long = 256;
 
 /// Periodically returns free memory to the kernel. Runs on a dedicated thread.

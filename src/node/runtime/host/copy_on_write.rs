@@ -1,9 +1,11 @@
 //! Prevents the file system from using copy-on-write for the files of the log.
 //!
-//! A log survives a full disk because it overwrites space that it has preallocated. With copy-on-write, even an
-//! overwrite needs free space. btrfs copies on write unless a file has the `NOCOW` attribute. Both btrfs and XFS do so
-//! for blocks that are shared with a copy or a snapshot. A copied file may also have holes where the original had
-//! preallocated space.
+//! A log survives a full disk because it overwrites space that it has preallocated. But in these cases even an
+//! overwrite needs free space:
+//!
+//! * The file is on btrfs, and lacks the `NOCOW` attribute.
+//! * The file is on btrfs or XFS, and shares its blocks with a copy or a snapshot.
+//! * The file is a copy, and has holes where the original had preallocated space.
 //!
 //! This module sets the attribute on the node's folders, fills the holes, and unshares the blocks.
 
@@ -30,8 +32,8 @@ pub fn turn_off(folder: &Path) {
     }
 }
 
-/// Ensures that the logs and manifests in the data directory `data` can be overwritten without free disk space. Turns
-/// copy-on-write off for their folders, fills holes in the files, and unshares their blocks.
+/// Tries to ensure that the logs and manifests (metadata files) in the data directory `data` can be overwritten without
+/// free disk space. Turns copy-on-write off for their folders, fills holes in the files, and unshares their blocks.
 ///
 /// Returns `None` on success, or else the reason why writes still need free space.
 pub fn avoid(data: &Path) -> Option<String> {

@@ -1,8 +1,9 @@
 //! Defines the *facts* that recovery extracts from the log's records, and the types that order and locate records.
 //!
-//! A fact is one statement about a group, for example that some entries exist or that a record is damaged. Records are
-//! stored in *batches*, each of which is one durable write and is numbered by its *sequence*. Batches are stored in
-//! files called *segments*.
+//! A fact is one statement about a Raft group, for example that some entries exist or that a record is damaged.
+//!
+//! The log is a series of *batches*. A batch is one durable write with many records, and has a *sequence* number.
+//! Batches are stored in files called *segments*.
 
 use crate::storage::contents::RecordAddress;
 use crate::storage::format::names::SegmentName;
@@ -50,8 +51,8 @@ impl FoundAddress {
 pub(crate) enum Fact {
     /// Readable entries and their location.
     Entries(EntryRun, FoundAddress, GapCondition),
-    /// An entry that the state machine may keep as part of its state, and its location. The entry also appears in an
-    /// `Entries` fact.
+    /// The id and location of an entry that the state machine may keep as part of its state. The entry also appears in
+    /// an `Entries` fact.
     Keeping(EntryId, FoundAddress),
     /// Any other readable record, and its location.
     Record(FoundRecord, FoundAddress),
@@ -59,8 +60,8 @@ pub(crate) enum Fact {
     Bad(BadRecords),
 }
 
-/// Whether the records between two entries of a group in the same batch are readable. If so, a single read can fetch
-/// both entries.
+/// Whether the gap between two entries of a group in the same batch is free of damaged records. If so, a single read
+/// can fetch both entries, together with the records between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GapCondition {
     /// The batch has no damaged records.

@@ -1,4 +1,8 @@
-//! Parses the log's files (*segments*) into *batches* (durable writes), and their records into *facts* about groups.
+//! Parses the files of the log for recovery.
+//!
+//! The files are called *segments*. A segment contains *batches*, each of which is one durable write with many records.
+//! The records are reduced to *facts* about Raft groups, for example that some entries exist. The arrows name the
+//! modules:
 //!
 //! ```text
 //!   segment ──read──> bytes ──scan──> batches ──runs──> records ──summary──> facts (defined in `fact`)

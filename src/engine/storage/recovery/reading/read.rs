@@ -15,8 +15,9 @@ use crate::storage::format::segment::{SegmentError, SegmentHeader, segment_path}
 use std::io;
 use std::path::Path;
 
-/// The Linux error number for too many open files in this process. `ENFILE` is the error for the system-wide limit.
+/// The Linux error number for too many open files in this process.
 const EMFILE: i32 = 24;
+/// The Linux error number for too many open files in the whole system.
 const ENFILE: i32 = 23;
 
 /// The size of one read. It is large enough to use the full bandwidth of a device.
@@ -26,9 +27,9 @@ const _: () = assert!(READ_BYTES.is_multiple_of(WRITE_UNIT_BYTES));
 /// The bytes of a segment. Unreadable parts are zeros.
 #[derive(Debug)]
 pub(crate) struct SegmentBytes {
-    /// The content of the file, always with the full size.
+    /// The content of the file, padded with zeros to the expected size of a segment.
     pub(crate) bytes: Vec<u8>,
-    /// Whether the file exists, and has at least the expected size.
+    /// Whether the file could be opened, and has at least the expected size.
     pub(crate) exists: bool,
     /// Whether the whole file could be read.
     pub(crate) is_readable: bool,
@@ -56,14 +57,14 @@ impl SegmentBytes {
         }
     }
 
-    /// Returns whether a partly unreadable segment is a spare, like [`Self::reads_as_spare`]. A readable header is
-    /// enough to decide that, because the header is written together with the segment's first data.
+    /// Returns whether the segment's header is readable and shows a spare. The rest of the file may be unreadable. The
+    /// header is enough to decide, because it is written together with the segment's first data.
     pub(crate) fn begins_as_spare(&self, name: SegmentName) -> bool {
         self.is_header_readable && self.reads_as_spare(name)
     }
 
-    /// Returns whether the segment looks like a spare: its header is blank, or is an intact header of an earlier
-    /// generation.
+    /// Returns whether `bytes` looks like a spare: the header is blank, or is an intact header of an earlier
+    /// generation. An unreadable header looks blank too.
     pub(crate) fn reads_as_spare(&self, name: SegmentName) -> bool {
         match SegmentHeader::parse(&self.bytes) {
             Ok(header) => header.name.generation < name.generation,

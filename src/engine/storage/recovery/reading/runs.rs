@@ -1,10 +1,12 @@
 //! Reads the records of a batch (one durable write of the log), even if some of them are damaged.
 //!
-//! A damaged record's length cannot be trusted, so the next record cannot be found by skipping it. The batch's
-//! *directory* helps here. It lists the records as *runs*, each of which gives the byte range and the indexes of some
-//! adjacent records. After a bad record, the reader searches the run for a good record at every multiple of eight
-//! bytes. It accepts a candidate only if all records from there on have consecutive indexes, and the last one ends
-//! exactly at the end of the run:
+//! A damaged record's length cannot be trusted, so the next record cannot be found by skipping it. Instead, the reader
+//! uses the batch's *directory*, which divides the records into *runs*. A run is a series of adjacent records, and the
+//! directory gives its byte range and its indexes.
+//!
+//! After a bad entry, the reader searches the run for a good entry at every multiple of eight bytes. It accepts a
+//! candidate only if all entries from there on have consecutive indexes, and the last one ends exactly at the end of
+//! the run:
 //!
 //! ```text
 //!   run   first 5, count 6
@@ -57,7 +59,7 @@ pub enum Content {
     Entry(EntryKind),
     /// An entry that the state machine may keep as part of its state. The value is the entry's checksum.
     Keeping(u32),
-    /// Copies of entries that the state machine may keep as part of its state.
+    /// Copies of `Keeping` entries, which the log has made in order to free the files with the originals.
     Relocated(Box<[FoundKeptEntry]>),
     /// An entry that changes the group's membership, with its payload.
     Configuration(Vec<u8>),
@@ -73,12 +75,12 @@ pub enum Content {
     Chunk(ChunkHeader),
     /// The record that completes a checkpoint.
     Pointer(Box<CheckpointPointer>),
-    /// The encoded record of the replica's commit progress, and of the terms and entries that the other members have
-    /// acknowledged.
+    /// What the replica remembers of its commit progress and of the other members' acknowledgements, still encoded.
     Recollections(Vec<u8>),
     /// An operator has accepted the replica's losses, and continues with its remaining data.
     Accepted,
-    /// An operator has forced the group to continue without its quorum. The value is the group's new recovery number.
+    /// An operator has forced the group to continue without its quorum. The value is the number of that forced
+    /// recovery.
     Recovered(u32),
     /// The replica was removed.
     Removed,
@@ -118,10 +120,12 @@ impl Content {
 }
 
 impl Content {
-    /// Returns whether this record cancels older records, which could come back if it were freed before them.
+    /// Returns whether this record may cancel older records. If such a record were freed first, the older records would
+    /// take effect again at the next recovery.
     ///
-    /// For example, removed or truncated entries stay on disk until their file is freed. And the record of a restart
-    /// invalidates leftover writes of the previous process run.
+    /// For example, truncated entries stay on disk until their file is freed, and only the `Truncation` record says
+    /// that they are invalid. `Other` counts because the record of a restart invalidates leftover writes of the
+    /// previous process run.
     pub(crate) fn cancels_older_records(&self) -> bool {
         match self {
             Self::Configuration(_)
@@ -270,6 +274,8 @@ fn records_after_damage(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Ve
     chains.next().unwrap_or_default()
 }
 
+/// Returns the entries from `start` to the end of the run. Returns `None` unless all are intact, and have consecutive
+/// indexes above `expected`, the index of the bad record.
 fn chain_to_end(bytes: &[u8], run: &Run, start: usize, expected: u64) -> Option<Vec<FoundRecord>> {
     if !run.class.is_entries() {
         return None;

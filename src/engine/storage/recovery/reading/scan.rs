@@ -3,11 +3,14 @@
 //!
 //! Damage can be anywhere, so the scan trusts only checksums. It looks for a batch at every multiple of
 //! `WRITE_UNIT_BYTES` that is not inside an intact batch. So it also finds torn batches, batches after a damaged batch,
-//! and leftovers of earlier process runs and of earlier uses of the file. `chain` later decides which batches belong to
-//! the log, for all segments together. The order in which segments are scanned therefore does not matter.
+//! and leftovers of earlier process runs. The module `chain` later decides which batches belong to the log, for all
+//! segments together. The order in which segments are scanned therefore does not matter.
 //!
-//! Besides its records, a batch has a *directory* that lists them. It may also have a *witness*, which describes
-//! earlier batches and copies their directories.
+//! A batch has these parts after its header:
+//!
+//! * its records;
+//! * a *directory*, which lists the records;
+//! * optionally a *witness*, which describes earlier batches and contains copies of their directories.
 
 use crate::limits;
 use crate::storage::format::batch::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
@@ -41,7 +44,8 @@ pub(crate) struct FoundBatch {
     pub(crate) is_intact: bool,
     /// Whether the directory is intact. If not, only the records before the first damaged record are known.
     pub(crate) has_directory: bool,
-    /// The records of the batch, in compact form.
+    /// The records of the batch, in compact form. The functions of this file leave it empty, and return the records
+    /// separately.
     pub(crate) summary: BatchSummary,
 }
 

@@ -1,7 +1,7 @@
 //! Verifies a segment (a file of the log) while the log is running, to find damage before the data is needed.
 //!
-//! A disk can corrupt stored data silently. If that is found while the replicas are still running, they have their
-//! state in memory, and the segment can be emptied. `log/damaged_segments` does that.
+//! A disk can corrupt stored data silently. A running replica still has its state in memory, so damage that is found
+//! early can be repaired by writing that state again. The module `log::damaged_segments` handles the damaged segments.
 
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_HEADER_BYTES};
 use crate::storage::device::background_io::BackgroundIo;

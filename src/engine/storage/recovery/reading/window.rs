@@ -26,9 +26,11 @@ pub struct ReadWindow<'a, D: Disk> {
     disk: &'a D,
     directory: &'a Path,
     manifest: &'a LogManifest,
-    /// Number of the current segment, and its file if that could be opened.
+    /// The number of the current segment, and its file. The inner `None` means that the file could not be opened.
     file: Option<(u32, Option<D::File>)>,
+    /// The offset in the segment at which the window starts.
     start: usize,
+    /// The content of the window.
     bytes: Vec<u8>,
     open_error: Option<StorageError>,
 }
@@ -47,8 +49,8 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         }
     }
 
-    /// Returns the error if a segment could not be opened for a reason that concerns this process, such as missing
-    /// permissions. The segment's content may be intact then, and must not be treated as lost.
+    /// Returns the error if opening a segment has failed because of this process, for example for lack of permission.
+    /// `bytes` returns zeros for such a segment, but its content may be intact, and must not be treated as lost.
     pub(crate) fn open_error(&self) -> Option<StorageError> {
         self.open_error.clone()
     }

@@ -23,7 +23,8 @@ fn is_needed(disk: &impl Disk) -> bool {
     disk.access() == FileAccess::Buffered && !mutant::is(Mutant::CacheTrusted)
 }
 
-/// Rewrites the intact copies of a manifest, one at a time. The caller must ensure that nothing else is writing them.
+/// Rewrites the intact copies of a manifest (a small metadata file that is stored twice), one at a time. The caller
+/// must ensure that nothing else is writing them.
 pub(crate) async fn rewrite_manifest<D: Disk>(
     disk: &D,
     directory: &Path,
@@ -42,7 +43,8 @@ pub(crate) async fn rewrite_manifest<D: Disk>(
     Ok(())
 }
 
-/// Rewrites the intact batches (the log's writes) that no later batch confirms as durable, in log order.
+/// Rewrites the last batches (writes) of the log, in log order. Each batch's header says up to which batch the log was
+/// durable when it was written. Only the intact batches after the highest such point are rewritten.
 pub(super) async fn rewrite_tail<D: Disk>(
     log: &LogFiles<D>,
     chain: &Chain,

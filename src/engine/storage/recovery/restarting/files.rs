@@ -15,6 +15,7 @@ use std::path::PathBuf;
 pub(crate) struct LogFiles<D: Disk> {
     pub(crate) disk: D,
     pub(crate) directory: PathBuf,
+    /// The files in which the manifest is stored.
     pub(crate) files: ManifestFiles<D>,
     pub(crate) manifest: LogManifest,
 }

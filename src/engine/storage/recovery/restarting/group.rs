@@ -27,7 +27,8 @@ pub(crate) fn contents_of(group: &mut RecoveredGroup) -> Option<GroupContents> {
     }
 }
 
-/// Returns the indexes of the configuration entries, starting with the entry that is in force at the checkpoint.
+/// Returns the indexes of the configuration entries (membership changes), starting with the entry that is in force at
+/// the replica's checkpoint (its snapshot).
 fn configurations(group: &RecoveredGroup) -> Vec<Index> {
     let at = group
         .checkpoint
@@ -41,6 +42,8 @@ fn configurations(group: &RecoveredGroup) -> Vec<Index> {
     indexes().filter(|index| *index >= in_force).collect()
 }
 
+/// Returns the location of the replica's checkpoint. Without a checkpoint, the record of the replica's creation takes
+/// its place.
 fn checkpoint(group: &RecoveredGroup) -> Option<StoredCheckpoint> {
     match (&group.checkpoint, &group.created) {
         (Some(found), _) => Some(StoredCheckpoint {

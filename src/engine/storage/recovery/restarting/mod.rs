@@ -7,8 +7,8 @@
 //! * `repair` fills in a damaged replica's missing entries while the log is running.
 //! * `options` defines the options and errors of recovery.
 //!
-//! Invariants: this is the only part of recovery that writes. The restart batch is durable before the log accepts any
-//! other record.
+//! Invariants: no other part of recovery writes to the log's data files. The restart batch is durable before the log
+//! accepts any other record.
 
 pub(crate) mod buffered;
 pub(crate) mod files;

@@ -26,11 +26,11 @@ pub struct RecoveryOptions {
     pub peers: Peers,
 }
 
-/// The reason why a log could not be recovered. It is safe to retry, because the next attempt would make the same
-/// changes that the failed attempt has already made.
+/// The reason why a log could not be recovered. It is safe to retry, because the result of recovery does not depend on
+/// an earlier attempt that was interrupted.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// The disk failed, a manifest is bad, or a format is too new.
+    /// The disk failed, the manifest (the log's list of files) is unusable, or a file has a format that is too new.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// A single-node cluster has lost acknowledged data, and there is no other copy. An operator must decide how to
@@ -42,8 +42,8 @@ pub enum RecoveryError {
         /// The damaged groups, each with a description of its loss.
         groups: Vec<(GroupId, GroupStatus)>,
     },
-    /// Recovery has no space for its first write: the current segment (log file) cannot take it, no spare segment is
-    /// left, and a new segment cannot be created. Free disk space and start again.
+    /// Recovery has no space for its first write. The write does not fit into the current segment (log file), no empty
+    /// segment is left, and a new one cannot be created. Free disk space and start again.
     #[error("no spare segment left in {}, and no space for a new one", directory.display())]
     NoSpare {
         /// Directory of the log.

@@ -1,7 +1,8 @@
 //! Repairs a damaged replica with entries from other members, while the log is running.
 //!
-//! The caller fetches the entries of each *hole* (a range of missing entries), and stores them. When they are durable,
-//! the replica is evaluated again, as the next start would evaluate it.
+//! The log does not track a damaged replica. The caller fetches the entries of each *hole* (a range of missing
+//! entries), and stores them. When they are durable, the replica is evaluated again, as the next start would evaluate
+//! it. If it is intact, the log *adopts* it, which means that it tracks the replica like any other.
 //!
 //! ```text
 //!   hole ──> another member sends entries ──store_entry──> durable ──finish_repair──> the log adopts the replica
@@ -53,9 +54,9 @@ impl LogDamage {
         Ok(Sequence(rewritten.sequence))
     }
 
-    /// Reads entries of this damaged replica to fill another member's `hole`. Reads from the start of that hole up to
-    /// its end, or up to the next entry that is missing here. Returns `None` if this replica's log is not known to
-    /// contain `hole.last`.
+    /// Reads entries of this damaged replica, so that another member can fill its `hole`. The read starts at the hole's
+    /// first entry. It ends at the hole's last entry, at the next entry that is missing here too, or at `bytes_max`.
+    /// Returns `None` if this replica's log is not known to contain `hole.last`.
     ///
     /// The future returns the same errors as [`Log::load`].
     pub fn load_for_peer<D: Disk>(
@@ -80,9 +81,9 @@ impl LogDamage {
         group
     }
 
-    /// Accepts the replica's losses, on an operator's decision. Votes and acknowledged entries that it may have lost
-    /// are given up, and its log is cut before the first missing entry. The log then adopts the replica, unless its
-    /// checkpoint or its identity is lost.
+    /// Accepts the replica's losses, on an operator's decision. The replica's log is cut before the first missing
+    /// entry. It may have forgotten votes and acknowledged entries, so it is also excluded from quorums
+    /// (`Standing::Split`). The log then adopts the replica, unless its checkpoint or its identity is lost.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::store_entry`].

@@ -1,8 +1,8 @@
 //! Writes the *restart batch*, the first batch that a new run of the process appends to the log.
 //!
-//! A *batch* is one write of the log, stored in a file called a *segment*. A crash can leave unacknowledged
-//! batches after the end of the log. The restart batch records where the log ends, and begins a new *epoch*, so that
-//! later recoveries never accept those leftovers.
+//! A *batch* is one write of the log, stored in a file called a *segment*. A crash can leave unacknowledged batches
+//! after the end of the log. The restart batch records where the log ends, so that later recoveries never accept those
+//! leftovers. It also raises the *epoch*, a number that each batch carries to show which run wrote it.
 //!
 //! The restart has three steps:
 //!
@@ -12,8 +12,8 @@
 //! 3. Write and sync the restart batch, either after the last batch of the log or in a spare. A spare is created if
 //!    none is left.
 //!
-//! A batch is *covered* once a later batch confirms that it is durable. The restart batch covers all batches that
-//! recovery kept. Its *witness* record describes those that were not covered before.
+//! Normally a later batch confirms that a batch is durable, and describes it in a record called a *witness*. The last
+//! batches before a crash have no such confirmation, so the restart batch provides it.
 //!
 //! After a crash at any point, the next start repeats these steps. Steps 1 and 2 do not change where the log ends.
 
@@ -53,6 +53,9 @@ pub(crate) struct RestartOutcome {
 
 impl<D: Disk> LogFiles<D> {
     /// Performs the three steps that the module's documentation lists. The restart batch is durable when this returns.
+    ///
+    /// `chain` has the batches that belong to the log, and `live` has the segments that the log's manifest (its list of
+    /// segments) names.
     pub(crate) async fn restart(
         &mut self,
         chain: &Chain,
@@ -190,8 +193,8 @@ impl<D: Disk> LogFiles<D> {
         Ok(sealed)
     }
 
-    /// Returns the witness items for the kept batches that are not covered yet. Each item includes a copy of the
-    /// batch's directory (its list of records), which is read from disk again.
+    /// Returns the witness items for the batches that no later batch has confirmed as durable. Each item includes a
+    /// copy of the batch's directory (its list of records), which is read from disk again.
     async fn unwitnessed(&self, chain: &Chain) -> Vec<WitnessItem> {
         let kept = || chain.links.iter().filter_map(Link::kept);
         let covered = kept().map(|batch| batch.header.durable_sequence).max();
@@ -206,7 +209,7 @@ impl<D: Disk> LogFiles<D> {
     }
 
     /// Chooses the location of the restart batch. It follows the last batch if that batch's end is known and the
-    /// segment has enough space. Otherwise it starts a spare.
+    /// segment has enough space. Otherwise it goes at the start of a spare.
     async fn choose_address(
         &mut self,
         chain: &Chain,
@@ -227,9 +230,11 @@ impl<D: Disk> LogFiles<D> {
         Ok((roles.spares.remove(0), offset, BatchPrefix::SegmentHeader))
     }
 
-    /// Clears the manifest's record that `segment` is full, if there is one. The log can continue in such a segment
-    /// when all later batches were cut off. If the record stayed, and batches after the recorded end were lost, the
-    /// next recovery would wrongly assume that their segment had been freed.
+    /// Clears the manifest's note that `segment` is full, if there is one. The log can continue in such a segment when
+    /// all later batches were cut off.
+    ///
+    /// The note names the segment's last batch, so it would be wrong once more batches follow. If those batches were
+    /// then lost, the next recovery would assume that they had been in a freed segment, and would miss the loss.
     async fn reopen(&mut self, segment: SegmentName) -> Result<(), StorageError> {
         let mut entries = self.manifest.segments.iter_mut();
         let full = entries.find(|entry| entry.name == segment && entry.full.is_some());

@@ -1,8 +1,11 @@
 //! Decides how each segment (file) of the log is used after a restart.
 //!
-//! A segment is *used* if it contains batches of the log. A batch is one durable write, and is numbered by its
-//! *sequence*. An unused segment that can safely be written is a *spare*. A segment that is unreadable, or may have
-//! contained lost data, is *held*, which means that it is not touched.
+//! The log is a series of *batches* (durable writes), numbered by their *sequence*. Each segment gets one of three
+//! roles:
+//!
+//! * It is *used* if it contains batches of the log.
+//! * It is a *spare* if it is unused and can safely be written.
+//! * It is *held* if it is unreadable, or may have contained lost data. A held segment is left untouched.
 
 use crate::storage::contents;
 use crate::storage::device::disk::Disk;
@@ -16,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The role of each segment after the restart.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SegmentRoles {
-    /// The used segments in log order. Each has the sequences of its first and last batch, including lost batches, and
-    /// the hash of its last batch's header.
+    /// The used segments in log order, each as `(name, first sequence, last sequence, hash of the last batch's
+    /// header)`. The range of sequences includes lost batches.
     pub(crate) used: Vec<(SegmentName, u64, u64, HeaderHash)>,
     /// Segments that can be written to.
     pub(crate) spares: Vec<SegmentName>,
@@ -25,8 +28,8 @@ pub(crate) struct SegmentRoles {
     pub(crate) held: Vec<SegmentEntry>,
     /// Whether a held segment may have contained batches whose sequences are unknown.
     pub(crate) has_unidentified_loss: bool,
-    /// The sequence of the first batch of a lost end of the log, if the segment of those batches is unknown. They are
-    /// attributed to the segment in which the log continues.
+    /// Set if the last batches of the log are lost, and it is unknown which segment contained them. The value is the
+    /// sequence of the first of them. They are attributed to the segment in which the log continues.
     lost_from: Option<u64>,
 }
 
@@ -47,8 +50,12 @@ impl SegmentRoles {
         }
     }
 
-    /// Opens the used segments for the running log. The last of them contains the restart batch, which recovery has
-    /// just written.
+    /// Opens the used segments for the running log. The last of them contains the batch that recovery has just written
+    /// to mark the restart.
+    ///
+    /// `is_held` is not the role of that name: it forbids freeing the used segments, because a damaged replica may need
+    /// them. `cancelling_segments` has the numbers of the segments with records that cancel older records, such as
+    /// truncations.
     pub(crate) async fn open_used<D: Disk>(
         &self,
         log: &LogFiles<D>,
@@ -88,12 +95,15 @@ impl SegmentRoles {
     }
 }
 
-/// The range of batches that a segment contained before any damage, including lost batches at its ends. If the manifest
-/// listed only the surviving batches, the next recovery would assume that the lost batches were in freed segments.
+/// The range of batches that a segment contained before any damage, including lost batches at its ends.
+///
+/// The manifest (the log's list of segments) records this range. If it recorded only the surviving batches, the next
+/// recovery would assume that the lost batches were in freed segments.
 struct BatchSpan {
     first: u64,
     last: u64,
     last_hash: HeaderHash,
+    /// Whether at least one of the segment's batches has survived.
     is_kept: bool,
 }
 
@@ -140,7 +150,8 @@ impl BatchSpan {
     }
 }
 
-/// Assigns a role to each segment in `live`: used, spare or held.
+/// Assigns a role to each segment in `live`: used, spare or held. `chain` lists the batches of the log, including lost
+/// ones.
 pub(crate) fn assign(chain: &Chain, live: &[ScannedSegment]) -> SegmentRoles {
     let (mut spans, lost_from) = spans(chain);
     let is_damaged = chain.links.iter().any(|link| link.kept().is_none());

@@ -20,9 +20,9 @@ pub fn now_ns() -> u64 {
     seconds.saturating_mul(1_000_000_000).saturating_add(rest)
 }
 
-/// Returns the time of [`now_ns`] until which a client can rely on a session or a lease. `sent_ns` is when the client
-/// sent the last confirmed request, and the group expires the session or lease no sooner than `timeout` after that
-/// request.
+/// Returns the time, on the clock of [`now_ns`], until which a client can rely on a session or a lease. `sent_ns` is
+/// when the client sent the last request that the group has confirmed. The group expires the session or lease no sooner
+/// than `timeout` after that request.
 ///
 /// The client and the leader measure the timeout with different clocks, and a time daemon corrects a clock by changing
 /// its rate. By default, chrony slews a clock by up to a twelfth, so a timeout of 60 seconds can be over when the

@@ -25,9 +25,9 @@
 //! * If the machine panics while it applies an entry, the host drops the machine and applies nothing more. This needs
 //!   the feature `std`, without which the panic is not caught.
 //!
-//! All replicas must compute the same results, so this crate is `no_std`: code that uses a clock, a thread, a socket or
-//! the order of a hash map does not compile here. The feature `std` adds `guard::catch`, which catches panics, and the
-//! module `testing`. It also lets a checkpoint be verified without keeping the decoded state in memory.
+//! All replicas must compute the same results, so this crate is `no_std`. That keeps clocks, threads, sockets and the
+//! order of hash maps out of the host. The feature `std` adds `guard::catch`, which catches panics, and the module
+//! `testing`. It also lets a checkpoint be verified without keeping the decoded state in memory.
 
 #![no_std]
 

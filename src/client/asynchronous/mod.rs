@@ -8,8 +8,8 @@
 //!                 one session for each group, opened by the first call that needs it, shared by all handles
 //! ```
 //!
-//! Most handles are defined in the folder `handles`, which the blocking client (`sync`) compiles too. The files of this
-//! folder contain the parts that are specific to Tokio.
+//! Most handles are defined in the folder `handles`. The blocking client (`sync`) compiles the same source files a
+//! second time. The files of this folder contain the parts that are specific to Tokio.
 
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/calls.rs"]

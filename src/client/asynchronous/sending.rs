@@ -16,8 +16,8 @@ use margay_wire::client::QueryLevel;
 
 pub(super) use crate::drivers::tokio::{Client as DriverClient, Events};
 
-/// An empty stand-in for the blocking client's permit. The Tokio driver applies backpressure when a call is sent, so
-/// the caller does not need to acquire a permit beforehand.
+/// An empty stand-in for the permit with which the blocking client limits concurrent calls. On Tokio, the driver
+/// applies backpressure when a call is sent, so the caller needs no permit beforehand.
 pub(super) struct CallPermit;
 
 impl<M: Machine> Session<M> {
@@ -87,6 +87,7 @@ impl<M: Machine> Session<M> {
         }
     }
 
+    /// Submits a command without a session. Such a command may be applied more than once.
     pub(super) async fn send_loose(
         &self,
         operation: OperationId,
@@ -111,6 +112,7 @@ impl<M: Machine> Session<M> {
         fate.await
     }
 
+    /// Returns a new reader of the session's events.
     pub(super) async fn listen(
         &self,
         session: &driver::Session,

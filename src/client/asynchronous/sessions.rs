@@ -81,6 +81,7 @@ impl Sessions {
 #[derive(Debug)]
 pub(super) struct OwnSessionGuard {
     pub(super) session: Session,
+    /// Whether the session is open, suspended or ended.
     pub(super) status: SessionStatus,
 }
 

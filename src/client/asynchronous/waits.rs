@@ -7,8 +7,8 @@ use core::task::{Context, Poll};
 use margay_types::GroupId;
 use std::time::Duration;
 
-/// Wraps a call that is async in this client but blocks in the other, so that shared code can `.await` it in both. On
-/// Tokio, the call already returns a future.
+/// Lets the shared code write `awaitable(call()).await` for a call that is async on Tokio but blocking in `sync`. On
+/// Tokio, the call already returns a future, so this does nothing.
 pub(super) use core::convert::identity as awaitable;
 
 /// Wraps an `impl` block of public `async fn`s. The Tokio client leaves them unchanged, and the blocking client turns

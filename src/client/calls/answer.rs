@@ -24,13 +24,14 @@ enum AnswerSlot<T> {
     Empty(Option<Waker>),
     Filled {
         answer: T,
+        /// Whether this is the final answer rather than an interim one.
         is_last: bool,
     },
     /// The sender or the receiver was dropped, or the final answer was read.
     Closed,
 }
 
-/// The sending half of the channel.
+/// The sending half of the channel, with the permit that its request holds.
 #[derive(Debug)]
 pub(crate) struct AnswerSender<T>(Arc<Mutex<AnswerSlot<T>>>, Permit);
 
@@ -52,8 +53,8 @@ pub(crate) fn answer_channel<T>() -> (AnswerSender<T>, AnswerReceiver<T>) {
     (AnswerSender(Arc::clone(&slot), None), AnswerReceiver(slot))
 }
 
-/// Locks the slot and ignores poisoning. No code leaves the slot half updated while it holds the lock, so a panic on
-/// the other side does no harm.
+/// Locks the slot and ignores poisoning. The slot holds a valid value at every point, so a panic on the other side does
+/// no harm.
 fn lock<T>(slot: &Mutex<AnswerSlot<T>>) -> MutexGuard<'_, AnswerSlot<T>> {
     slot.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -37,7 +37,8 @@ impl Progress {
     }
 }
 
-/// A call that waits for the result of a query, or of another request that the protocol completes like a query.
+/// A call that waits for the result of a query. The protocol treats two other requests like queries: a command without
+/// a session, and a request for a group's `Identity`.
 struct QueryCall {
     /// Whether the request is a command without a session. Unlike a query, such a command may change the state.
     is_sessionless_command: bool,
@@ -49,10 +50,12 @@ struct QueryCall {
 pub(super) struct CallTable {
     /// The node addresses that the user gave, for error messages.
     addresses: String,
+    /// The calls that wait for a cluster map.
     maps: Vec<MapCall>,
     sessions: BTreeMap<SessionKey, SessionCalls>,
     queries: BTreeMap<QueryKey, QueryCall>,
-    /// The lost sessions that may still have a handle, each with the reason for its loss, oldest first.
+    /// The sessions that were lost (ended without being closed by this client), each with the reason, oldest first. A
+    /// session is removed when its last handle is dropped, or when the list is full.
     ended: VecDeque<(SessionKey, Refusal)>,
     /// A lower bound on the deadlines that this table enforces itself. The protocol tracks the other deadlines.
     deadline_ns: u64,
@@ -88,8 +91,7 @@ impl CallTable {
         self.deadline_ns
     }
 
-    /// Returns whether all sessions have ended, and no caller still waits for a query or for another request in
-    /// `queries`.
+    /// Returns whether all sessions have ended, and no caller still waits for a call in `queries`.
     pub(super) fn is_settled(&self) -> bool {
         let is_awaited = |call: &QueryCall| !call.answer.is_closed();
         self.sessions.is_empty() && !self.queries.values().any(is_awaited)
@@ -120,8 +122,8 @@ impl CallTable {
         self.maps.push(call);
     }
 
-    /// Starts to open a session. Fails the call if the client has too many sessions, or if `strategy` reads at a node
-    /// that has no replica of the group.
+    /// Starts to open a session. Fails the call if the client has too many sessions, or if `strategy` directs reads to
+    /// a node that has no replica of the group.
     pub(super) fn open(
         &mut self,
         protocol: &mut Protocol,
@@ -144,8 +146,12 @@ impl CallTable {
         self.sessions.insert(key, calls);
     }
 
-    /// Sends a query. Fails the call if its session is gone, the query is too large, too many queries are unanswered,
-    /// or a query without a session is addressed to a node that has no replica of the group.
+    /// Sends a query. Fails the call in these cases:
+    ///
+    /// * The query's session is gone.
+    /// * The query is too large.
+    /// * Too many queries are unanswered.
+    /// * The query has no session, and is addressed to a node that has no replica of the group.
     pub(super) fn ask(
         &mut self,
         protocol: &mut Protocol,
@@ -190,8 +196,8 @@ impl CallTable {
         );
     }
 
-    /// Asks a group for its `Identity`, which distinguishes it from other groups that had the same id, and whether it
-    /// has reached `index`.
+    /// Asks a group for its `Identity`, and whether its log has reached `index`. The identity distinguishes the group
+    /// from other groups that had the same id.
     pub(super) fn identify(
         &mut self,
         protocol: &mut Protocol,
@@ -418,6 +424,7 @@ impl CallTable {
         Progress::Made
     }
 
+    /// Removes a session that has ended, and answers its remaining calls. `refusal` is `None` after a requested close.
     fn end(&mut self, session: SessionKey, refusal: Option<Refusal>) {
         if let Some(calls) = self.sessions.remove(&session) {
             calls.end(refusal);

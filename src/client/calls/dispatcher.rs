@@ -23,6 +23,7 @@ enum ClientStage {
     /// The client is closing its sessions. At the deadline, it stops even if some are still open.
     Ending {
         deadline_ns: u64,
+        /// The channels to the callers that wait for the end of the shutdown.
         answers: Vec<AnswerSender<Result<()>>>,
     },
 }
@@ -38,6 +39,7 @@ pub(crate) struct Dispatcher {
 /// however the driver ends.
 struct StatePublisher {
     shared: WatchCell<ClientState>,
+    /// A copy of the published state, so that an unchanged state wakes no handle.
     last: ClientState,
 }
 
@@ -192,8 +194,8 @@ impl Dispatcher {
         }
     }
 
-    /// Begins the shutdown: stops accepting new work and closes all sessions. If the shutdown has already begun, its
-    /// deadline stays unchanged.
+    /// Begins the shutdown, and starts to close all sessions. If the shutdown has already begun, its deadline stays
+    /// unchanged.
     pub(crate) fn begin_end(&mut self, protocol: &mut Protocol, deadline_ns: u64) -> Progress {
         match self.stage {
             ClientStage::Ending { .. } => Progress::Idle,
@@ -209,8 +211,11 @@ impl Dispatcher {
         }
     }
 
-    /// Completes the shutdown. Fails the commands that were not sent, handles the `late` requests that were still in
-    /// the queue, and tells the callers of `Request::End` whether the shutdown finished in time.
+    /// Completes the shutdown:
+    ///
+    /// * Fails the commands that still wait in their session's queue.
+    /// * Handles the `late` requests, which the driver had not taken from its queue yet.
+    /// * Reports to the senders of `Request::End` whether the shutdown finished in time.
     pub(crate) fn finish(
         &mut self,
         protocol: &mut Protocol,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// because the program may never read events.
 const UNCLAIMED_BYTES_MAX: usize = 2 * margay_machine::EVENT_BYTES_MAX;
 
-/// The event readers of an open session. While there is no reader, events are discarded. `first` counts as a reader.
+/// The event readers of an open session. An event is discarded if there is no reader and `first` is `None`.
 #[derive(Debug)]
 pub(super) struct EventSubscribers {
     session: SessionId,
@@ -25,6 +25,7 @@ pub(super) struct EventSubscribers {
     /// A reader that has buffered the events since the session opened. The first subscriber gets this reader, unless
     /// the session submits a command or a query before that.
     first: Option<EventReader>,
+    /// The session's status, if the readers report when the session is suspended and resumes.
     status: Option<SessionStatus>,
 }
 
@@ -73,7 +74,7 @@ impl EventSubscribers {
         }
     }
 
-    /// Wakes all readers, so that they check whether the session was suspended or has resumed.
+    /// Wakes all readers, so that they check the session's `status` again.
     pub(super) fn wake(&self) {
         self.mailboxes.iter().for_each(Mailbox::wake);
     }

@@ -1,14 +1,15 @@
 //! Defines `Fate`, the outcome of a command or a query as far as the client knows it.
 //!
 //! A caller that gets no output must know whether its command was applied, to decide whether it can safely retry. The
-//! blocking driver and the Tokio driver classify outcomes in the same way:
+//! blocking client and the Tokio client classify outcomes in the same way:
 //!
 //! | outcome | cause | applied |
 //! | --- | --- | --- |
 //! | `Done` | the cluster answered | once |
 //! | `NotSent` | a queue was full, the group lacked space, or the command was too large | never |
 //! | `NotSent` | the deadline passed, or the session or client ended, before the command was sent | never |
-//! | `Refused` | the cluster refused the command for good, or it was cancelled in time | never |
+//! | `NotSent` | the command was cancelled while it was still queued in the client | never |
+//! | `Refused` | the cluster refused the command, or a later cancellation was in time | never |
 //! | `OutputGone` | the command was applied long ago, or its output is too large or does not decode | once |
 //! | `UnderWay` | the command was sent, and its deadline has passed | at most once, possibly later |
 //! | `Unknown` | the command was sent, and then its session or client ended | at most once |
@@ -31,7 +32,7 @@ pub struct Reply {
     pub bytes: Vec<u8>,
 }
 
-/// The outcome of a command or a query. Without an output, the variant says whether a command was applied, and thus
+/// The outcome of a command or a query. If there is no output, the variant says whether a command was applied, and thus
 /// whether it is safe to retry. Each variant other than `Done` holds the error that `into_result` returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "only this says whether it may be done again"]
@@ -41,7 +42,7 @@ pub enum Fate<T = Reply> {
     /// The command was not applied and never will be. It is safe to retry.
     NotSent(ClientError),
     /// The command was not applied, because the cluster refused it or the caller cancelled it in time. A retry of a
-    /// refused command is refused again.
+    /// refused command is normally refused again.
     Refused(ClientError),
     /// The command was applied once, but its output is not available.
     OutputGone(ClientError),
@@ -134,9 +135,9 @@ pub(crate) const LOST: &str = "the session was lost";
 pub struct Delivered<T> {
     /// The output of the command.
     pub output: T,
-    /// Whether every session to which the command published events has received them or has ended. An
-    /// [`OwnSession`](crate::sync::OwnSession) is suspended before it expires, so its owner was warned that it might
-    /// miss events.
+    /// Whether every session to which the command published events has received them or has ended. The owner of an
+    /// expired [`OwnSession`](crate::sync::OwnSession) was warned that it might miss events, because such a session is
+    /// suspended first.
     ///
     /// If this is `false`, either a session has lost the events, or the command stopped waiting and the events may
     /// still arrive.
@@ -146,9 +147,10 @@ pub struct Delivered<T> {
     pub is_repeated: bool,
 }
 
-/// Decodes the output of a command without a session (consistency level `None`), and corrects its errors. The protocol
-/// completes such a command like a query. But unlike a query, the command may have had an effect even though it was not
-/// answered.
+/// Decodes the output of a command without a session (consistency level `None`).
+///
+/// The protocol treats such a command like a query, so its errors claim that nothing has changed. But a command may
+/// have had an effect even though it returned no output. This function corrects those errors.
 pub(crate) fn loose_output<O: DecodeOwned>(fate: Fate) -> Result<O, ClientError> {
     fate.decoded().into_result().map_err(|error| {
         if error == ClientError::Refused(Refusal::OutputTooLarge) {

@@ -1,8 +1,8 @@
 //! Limits on the open calls of one client, which bound its memory use. Unless a limit says otherwise, a call that would
 //! exceed it fails with `QueueFull` and is not sent.
 
-/// The number of requests that fit into the queue to the client's driver when `SESSIONS_MAX` sessions are open. With
-/// fewer sessions, the queue holds correspondingly more requests.
+/// The minimum number of requests that fit into the queue to the client's driver (the thread or task that does its
+/// I/O). The queue has `SESSIONS_MAX` further slots, which other requests can use unless sessions have reserved them.
 ///
 /// Test: `a_full_queue_refuses_at_once_and_nothing_of_it_is_sent`.
 pub const REQUESTS_MAX: usize = 1_024;
@@ -25,7 +25,8 @@ pub const WAITING_COMMANDS_MAX: usize = 1_024;
 /// Test: `what_waits_for_a_window_is_bounded_in_bytes`.
 pub const WAITING_BYTES_MAX: usize = 8 << 20;
 
-/// The maximum number of unanswered queries.
+/// The maximum number of unanswered queries. Commands without a session, and the client's own requests for the identity
+/// of a group, count as queries.
 ///
 /// Test: `a_query_beside_too_many_without_an_answer_is_refused`.
 pub const QUERIES_MAX: usize = 4_096;

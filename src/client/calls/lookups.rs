@@ -27,7 +27,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The maximum number of groups that `identify` queries concurrently.
 const GROUPS_AT_ONCE: usize = 256;
 
-/// The names of built-in state machines under which a server may have registered a machine of its own.
+/// The names of built-in state machines that a server may have reused for a custom machine. Such a name alone does not
+/// reveal the type of the machine.
 const REPLACEABLE_MACHINES: [&str; 3] = ["lock", "queue", "kv"];
 
 /// The request queue of a client's driver (the thread or task that does its I/O).
@@ -36,7 +37,8 @@ pub(crate) trait RequestQueue: Sync {
     fn put(&self, request: Request) -> impl Future<Output = Result<()>> + Send;
     /// Returns the error to report when the driver has ended.
     fn closed_error(&self) -> ClientError;
-    /// Returns which replica should answer queries without a session, and the deadline of a call that begins now.
+    /// Returns two settings for a call that begins now: the replica that should answer if the call has no session, and
+    /// the deadline.
     fn read_at_and_deadline(&self) -> (ReadAt, u64);
 }
 
@@ -66,8 +68,8 @@ pub(crate) async fn stamp_of(queue: &impl RequestQueue, group: GroupId) -> Resul
     }
 }
 
-/// Asks each group for its `Identity`, and returns the replies in the order of `groups`. The index of a reply is below
-/// the given index only if the group has not reached that index.
+/// Asks each group for its `Identity`, and returns the replies in the order of `groups`. Each item of `groups` also has
+/// a log index. The group's reply has a lower index only if the group has not reached the given one.
 async fn identify(
     queue: &impl RequestQueue,
     groups: &[(GroupId, Index)],
@@ -98,8 +100,8 @@ async fn identify(
     Ok(replies)
 }
 
-/// Returns the groups that even a freshly fetched cluster map neither contains nor knows to be deleted. A query to such
-/// a group would wait until its deadline for the group to be created.
+/// Returns the groups that are unknown to the cluster map, even after fetching a newer map. A group that is known to be
+/// deleted does not count. A query to an unknown group would wait until its deadline for the group to be created.
 async fn unmapped(
     queue: &impl RequestQueue,
     positions: &[(GroupId, Index)],
@@ -253,6 +255,7 @@ impl StampCache {
     }
 }
 
+/// Checks one position of a token against its group's reply to `identify`.
 fn check_position(
     position: &Position,
     reply: Result<Reply>,

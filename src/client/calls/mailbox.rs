@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The bytes that each event counts towards the queue's limit in addition to its payload.
+/// The overhead that is added to the size of each event's payload when it is counted against the queue's limit.
 const OVERHEAD_BYTES: usize = 64;
 
 /// The number of unwanted events after which `poll_until` yields, so that its caller can check its timeout.
@@ -27,6 +27,7 @@ struct UnreadEvents {
     /// The unread events, oldest first. Each has its number, the index of the log entry that published it, and its
     /// payload.
     events: VecDeque<(u64, Index, Arc<[u8]>)>,
+    /// The total size of `events`, including overhead.
     bytes: usize,
     /// An optional limit below `UNREAD_EVENT_BYTES_MAX`. The program may change its value at any time.
     bytes_max: Option<Arc<AtomicUsize>>,
@@ -46,9 +47,10 @@ pub(crate) struct EventReader {
     pub(crate) session: SessionId,
     /// The number of the last event that was read or reported as lost.
     last: u64,
+    /// Whether the reader has reported the end of the session.
     is_over: bool,
-    /// The status of the session, if the reader reports suspensions. A session is *suspended* while its group has not
-    /// confirmed it for so long that it may expire.
+    /// The status of the session, or `None` if the reader does not report suspensions. A session is *suspended* while
+    /// its group has not confirmed it for so long that it may expire.
     pub(crate) status: Option<SessionStatus>,
     /// Whether the reader has reported `Suspended`, and no `Resumed` since.
     is_suspended: bool,
@@ -74,7 +76,7 @@ pub(crate) fn mailbox(
     )
 }
 
-/// Locks the queue and ignores poisoning. No code that can panic runs while the lock is held.
+/// Locks the queue and ignores poisoning.
 fn lock(unread: &Mutex<UnreadEvents>) -> MutexGuard<'_, UnreadEvents> {
     unread.lock().unwrap_or_else(PoisonError::into_inner)
 }

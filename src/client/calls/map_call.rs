@@ -1,8 +1,9 @@
 //! Tracks a call that waits for a new cluster map (the list of nodes, keyspaces and Raft groups).
 //!
-//! A node that has no contact with a quorum of group 0, the metadata group, marks its map as *unconfirmed*, because the
-//! map may be out of date. The protocol then searches for a confirmed map for a limited time. A call waits for the end
-//! of that search during the first half of its timeout. After that, it accepts an unconfirmed map at once.
+//! A node that has no contact with a quorum of the metadata group marks its map as *unconfirmed*, because the map may
+//! be out of date. `Protocol`, the client's I/O-free state machine, then searches for a confirmed map for a limited
+//! time. During the first half of its timeout, a call waits for the end of that search. After that, it accepts an
+//! unconfirmed map at once.
 
 use super::request::Result;
 use crate::calls::answer::AnswerSender;
@@ -14,7 +15,7 @@ use margay_wire::admin::SlotMap;
 
 /// A call that waits for a new cluster map.
 pub(super) struct MapCall {
-    /// The protocol numbers its map requests. The map from the request with this number, or from a later request,
+    /// The number that the protocol gave to this call's map request. The reply to that request, or to a later one,
     /// answers the call.
     number: u64,
     /// The time from which the call accepts an unconfirmed map. `None` once that time has passed.
@@ -38,8 +39,8 @@ impl MapCall {
         }
     }
 
-    /// Returns the time by which [`Self::on_time`] must be called again. If the result is still in the past after that
-    /// call, the deadline has passed.
+    /// Returns the time by which [`Self::on_time`] must be called again. If this time is in the past even after
+    /// `on_time`, the call has timed out.
     pub(super) fn due_ns(&self) -> u64 {
         self.accept_unconfirmed_ns.unwrap_or(self.deadline_ns)
     }

@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 /// The result of a call that is neither a command nor a query.
 pub(crate) type Result<T> = core::result::Result<T, ClientError>;
 
-/// The position up to which the client has seen each group's log: the group's recovery number, which changes with each
-/// forced recovery, and a log index.
+/// The position up to which the client has seen each group's log, as a recovery number and a log index. The recovery
+/// number changes whenever an operator recovers the group by force, which may discard log entries.
 type SeenPositions = BTreeMap<GroupId, (u32, Index)>;
 
 /// A command that has not been given a sequence number in a session yet.
@@ -77,8 +77,8 @@ pub(crate) enum Request {
         deadline_ns: u64,
         answer: AnswerSender<Result<SlotMap>>,
     },
-    /// Opens a session. If `strategy` has a `renewal`, the session gets a `SessionStatus`, and its event readers are
-    /// notified when it is suspended or resumes.
+    /// Opens a session. If `strategy.renewal` is set, the program can observe the session's state through a
+    /// `SessionStatus`, and through the session's event readers.
     Open {
         group: GroupId,
         deadline_ns: u64,
@@ -110,7 +110,7 @@ pub(crate) enum Request {
     },
     /// Asks for the id of the cluster, and for the position up to which the client has seen each group's log.
     Positions(AnswerSender<(ClusterId, SeenPositions)>),
-    /// Asks which of these groups are too new for the current map, which neither contains them nor knows them to be
+    /// Asks which of these groups are too new for the current map. Such a group is neither in the map nor known to be
     /// deleted.
     Unmapped(Vec<GroupId>, AnswerSender<Vec<GroupId>>),
     /// Makes later queries reflect at least these log positions.
@@ -148,13 +148,13 @@ pub(crate) enum Request {
     },
 }
 
-/// The callback to run when the last handle of a session is dropped, and the session's permit under the limit on
-/// sessions.
+/// Holds the callback that runs when the last handle of a session is dropped. Also holds the permit that counts the
+/// session against the client's limit on sessions.
 pub(crate) struct ReleaseHook(Option<Box<dyn FnOnce(SessionKey) + Send + Sync>>, Permit);
 
 impl ReleaseHook {
-    /// Creates a hook that calls `release` when the last handle of the session is dropped. `permit` is held until that
-    /// has happened and the session is closed.
+    /// Creates a hook that calls `release` when the last handle of the session is dropped. `permit` is held until the
+    /// last handle is gone and the session is closed.
     #[cfg_attr(
         not(feature = "tokio"),
         expect(dead_code, reason = "only tasks hold sessions by handles")
@@ -192,8 +192,8 @@ impl core::fmt::Debug for ReleaseHook {
 pub(crate) struct SessionGuard {
     pub(crate) key: SessionKey,
     pub(crate) status: Option<SessionStatus>,
-    /// For a session that represents an idempotency key: whether the key's command had already been applied when the
-    /// session opened.
+    /// Whether the command of the session's idempotency key had already been applied when the session opened. This
+    /// matters only for a session that was opened to run one command under such a key.
     pub(crate) was_used: bool,
     release: ReleaseHook,
 }

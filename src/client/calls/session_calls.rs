@@ -77,8 +77,8 @@ pub(super) struct SessionCalls {
     waiting: VecDeque<Command>,
     waiting_bytes: usize,
     in_flight: VecDeque<InFlightCommand>,
-    /// The calls whose commands were in flight when the session was lost. The protocol reports the reason for the loss
-    /// after it has completed the commands, so `end` answers these calls.
+    /// The calls whose commands were in flight when the session was lost. They wait here for `end`, because the
+    /// protocol reports the reason for the loss only after it has completed the commands.
     unknown_outcomes: Vec<AnswerSender<Fate>>,
     close_waiters: Vec<CloseWaiter>,
     /// The readers of the session's events. `None` until the session has opened.
@@ -87,6 +87,7 @@ pub(super) struct SessionCalls {
     is_watched: bool,
     /// The status that the program observes. `None` until the session has opened, or if `is_watched` is false.
     status: Option<SessionStatus>,
+    /// Counts the session against the client's limit on sessions, until this value is dropped.
     _permit: Permit,
 }
 
@@ -229,8 +230,8 @@ impl SessionCalls {
         }
     }
 
-    /// Called when the protocol has completed a command. Answers its call, except that an unknown outcome is held back
-    /// for `end`.
+    /// Called when the protocol has completed a command. Answers the command's call, unless the outcome is unknown, in
+    /// which case `end` answers it. `is_received` returns whether all sessions have received the command's events.
     ///
     /// # Panics
     /// Panics if the command is not the oldest in flight.

@@ -38,9 +38,9 @@ pub enum SessionState {
     /// The group has not confirmed the session for too long, and may expire it at any moment. Do not rely on the
     /// session's locks, or on receiving its events. The session stays suspended until the client reaches a leader.
     Suspended,
-    /// The session has ended, for one of these reasons:
+    /// The session has ended. The usual reasons are:
     ///
-    /// * `SessionExpired`: the group has expired the session.
+    /// * `SessionExpired`: the group has expired the session, or an operator has ended it.
     /// * `SessionClosed`: this program has closed the session.
     /// * `UnknownSession`: the group went through a forced recovery, or the session ended long ago.
     /// * `NotFound`: the session's keyspace was deleted.
@@ -52,12 +52,15 @@ pub enum SessionState {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionFacts {
     pub(crate) id: SessionId,
+    /// The recovery number of the group when the session opened. It changes with each forced recovery.
     pub(crate) recoveries: u32,
     pub(crate) timeout_ms: u32,
+    /// The time of the session's last confirmation, from which its timeout counts.
     pub(crate) confirmed_ns: u64,
+    /// Why the session has ended, once it has.
     pub(crate) end: Option<Refusal>,
-    /// If the session is confirmed after this time, the driver closes it. A lock guard sets this when it has given up
-    /// its lock. Otherwise the value is `u64::MAX`.
+    /// After this time, the client closes the session as soon as it is confirmed or suspended. A lock guard sets this
+    /// when it has given up its lock. Otherwise the value is `u64::MAX`.
     pub(crate) close_after_ns: u64,
 }
 

@@ -35,7 +35,8 @@ impl<T> WatchCell<T> {
         })))
     }
 
-    /// Locks the value and ignores poisoning. No code that can panic runs while the lock is held.
+    /// Locks the value and ignores poisoning. The closures of `change` and `until` run under the lock, so they must
+    /// neither panic nor use the cell.
     fn lock(&self) -> MutexGuard<'_, Shared<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -17,6 +17,7 @@ use std::time::Duration;
 /// A timerfd on the client's clock. It is never read, because edge-triggered epoll reports each expiry anyway.
 pub(super) struct Alarm {
     timer: OwnedFd,
+    /// The time for which the timer was last set.
     due_ns: u64,
 }
 

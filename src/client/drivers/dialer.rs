@@ -36,11 +36,14 @@ struct LookupResults {
 #[derive(Debug)]
 pub(crate) struct Dialer {
     look_up: Resolver,
+    /// The last known addresses of each name.
     known: BTreeMap<String, Vec<SocketAddr>>,
     /// The names for which a lookup is in progress.
     resolving: BTreeSet<String>,
     results: Arc<Mutex<LookupResults>>,
+    /// The dials that wait for a lookup.
     waiting: Vec<Dial>,
+    /// The results that `next` has not returned yet.
     ready: Vec<ResolvedDial>,
 }
 

@@ -5,11 +5,11 @@
 //! thread, with all sockets in one epoll instance, or in one kqueue on macOS.
 //!
 //! A *turn* is one iteration of the event loop. It sends the pending bytes, waits for events, and passes the received
-//! bytes to the protocol. A connection needs one send and one receive per turn.
+//! bytes to the protocol. Each connection is read at most once per turn.
 //!
 //! Events are edge-triggered, so a socket that may have more to read is registered again. The driver asks for
-//! writability only while a connection is being established or its socket buffer is full. Name lookups and some callers
-//! run in other threads, and interrupt the wait with a waker.
+//! writability only while a connection is being established or its socket buffer is full. Other threads, such as those
+//! that look up host names, interrupt the wait with a waker.
 
 use crate::clock::now_ns;
 #[cfg(target_os = "linux")]
@@ -52,8 +52,8 @@ struct Socket {
     state: SocketState,
 }
 
-/// The token of the waker. A socket's token is the `link` field of its `ConnectionId`, which never has this value or
-/// that of `ALARM`.
+/// The token of the waker. A socket uses the `link` field of its `ConnectionId` as its token, which never equals
+/// `WAKER` or `ALARM`.
 const WAKER: Token = Token(usize::MAX);
 const ALARM: Token = Token(usize::MAX - 1);
 
@@ -80,6 +80,7 @@ pub struct Driver {
     sockets: BTreeMap<ConnectionId, Socket>,
     dialer: Dialer,
     waker: Waker,
+    /// The buffer for reading from a socket, which all connections share.
     received: Vec<u8>,
 }
 

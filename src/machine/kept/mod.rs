@@ -1,5 +1,6 @@
-//! Lets a state machine keep state in the log entries that created it, so that checkpoints need not write that state
-//! again. See [`ApplyKept`](crate::ApplyKept).
+//! Lets a state machine leave data in the log entries that created it, instead of writing the data again into each
+//! checkpoint. Those entries are *kept*, which means that they are not removed from the log. See
+//! [`ApplyKept`](crate::ApplyKept).
 
 pub(crate) mod entry;
 pub(crate) mod handle;

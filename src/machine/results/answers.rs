@@ -46,7 +46,7 @@ pub struct HostAnswer<'a> {
     /// at which the command was first applied.
     pub index: Index,
     /// For an applied command of a session, the number of events that had been published to the session before the
-    /// command ran.
+    /// command ran. With `Code::OutputGone`, this is the session's current number of events instead.
     pub event_counter: u64,
     /// The result of the request.
     pub code: Code,

@@ -4,12 +4,13 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u16)]
 pub enum Code {
-    /// The command was applied, and the answer contains the state machine's output. For a request to open or close a
-    /// session, this code means success.
+    /// The command was applied, and the answer contains the state machine's output. For an entry that is not a command,
+    /// such as the opening or closing of a session, this code means success.
     Output = 0,
     /// The command was applied, but its output was larger than allowed and was discarded. The answer has no output.
     OutputTooLarge = 1,
-    /// An operator had the entry skipped. The command was not applied, and never will be.
+    /// An operator had the entry skipped, or the callback that would have applied it. The command was not applied, and
+    /// never will be. The log entry that orders such a skip has this code too.
     Skipped = 2,
     /// The client abandoned this sequence number before its command was applied. The command never will be applied.
     SkippedByClient = 3,
@@ -28,13 +29,14 @@ pub enum Code {
     UnknownSession = 8,
     /// The request was not applied, because the client has closed the session.
     SessionClosed = 9,
-    /// The request was not applied, because the session has expired.
+    /// The request was not applied, because the session has expired or an operator has ended it.
     SessionExpired = 10,
     /// The request was not applied, because the client has replaced the session by opening another one.
     SessionReplaced = 11,
-    /// The session was not opened, because the client has already made an attempt with a higher number.
+    /// The session was not opened, because the client has already made an attempt with a higher number. For an
+    /// idempotency key, this means that the key is in use for another command.
     AttemptPassed = 12,
-    /// The session was not opened, because the group has reached its limit of sessions.
+    /// The session was not opened, because the group has reached its limit of sessions or of idempotency keys.
     SessionsFull = 13,
 }
 

@@ -8,9 +8,9 @@
 //!  origin = log time u64 | term u32 | hash of the command u64
 //! ```
 //!
-//! The output and the three lists after it are each prefixed with a `u32` length. The output is a `u16` result code
-//! followed by the bytes of the answer. *Releases* are the changes to the set of log entries that the machine keeps.
-//! The module `effects` shows the layout of the three lists.
+//! The output is a `u16` result code followed by the bytes of the answer. A machine can keep log entries from being
+//! deleted, and *releases* are the changes to the set of those entries. The output and the three lists after it are
+//! each prefixed with a `u32` length. The module `effects` shows the layout of the lists.
 //!
 //! The origin is included from the cluster version [`Rules::HEALING`](margay_types::Rules::HEALING) on. If old copies
 //! of disks are restored, two replicas can have different entries with the same index and term. The origin reveals that
@@ -39,7 +39,9 @@ const RECENT_STRIDE: u64 = 64;
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct EffectChain {
+    /// The last values that were recorded every `RECENT_STRIDE` entries.
     recent: VecDeque<(Index, [u8; 16])>,
+    /// The last values that were recorded every `CHAIN_HISTORY_STRIDE` entries.
     history: VecDeque<(Index, [u8; 16])>,
     value: [u8; 16],
 }

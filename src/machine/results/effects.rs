@@ -1,5 +1,6 @@
 //! Collects the *effects* of applying one log entry: the state machine's output, its events, its releases and its timer
-//! changes. *Releases* are the changes to the set of log entries (or parts of them) that the machine keeps.
+//! changes. A machine can *keep* log entries, or parts of them, from being deleted. *Releases* are the changes to the
+//! set of kept parts.
 //!
 //! Replicas detect divergence by comparing the *effect chain*, a running hash of these effects. The effects are
 //! collected in the format that the chain hashes, so the output need not be copied for hashing:
@@ -12,8 +13,8 @@
 //!   releases       parts kept ... | zero u64 | parts released ...         each is index << 16 | part, u64
 //! ```
 //!
-//! Each of the three lists is prefixed with its length in bytes, as a `u32`. The *origin* identifies the entry itself,
-//! by its log time, its term and a hash of its command.
+//! The events, the releases and the timer changes are each prefixed with their length in bytes, as a `u32`. The
+//! *origin* identifies the entry itself, by its log time, its term and a hash of its command.
 
 use crate::results::code::Code;
 use crate::results::publications::Publications;
@@ -30,8 +31,9 @@ const EMPTY_LISTS: [u8; 12] = [0; 12];
 /// stays in the CPU cache and needs no new allocation.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
+    /// The bytes to hash, in the format that the file's header shows. Until `finish`, they end with the output.
     bytes: Vec<u8>,
-    /// The number of callbacks (`apply`, `on_session` or `on_timer`) of this entry so far.
+    /// The number of calls into the state machine (`apply`, `on_session` or `on_timer`) for this entry so far.
     pub(crate) callbacks: u64,
     pub(crate) side: SideEffects,
 }
@@ -41,7 +43,7 @@ pub(crate) struct Effects {
 pub(crate) struct SideEffects {
     /// Whether the entry may have side effects. Most entries have none, and this flag lets them skip the lists below.
     pub(crate) is_used: bool,
-    /// Whether the last callback has paused, and so must be called again.
+    /// Whether the last call into the state machine has paused before finishing its work, and so must be repeated.
     pub(crate) is_paused: bool,
     /// The published events, in the format that the chain hashes.
     pub(crate) events: Vec<u8>,
@@ -71,7 +73,8 @@ pub(crate) enum TimerChange {
     /// The timer was set. The record contains its deadline and its period.
     Set = 1,
     Cancelled = 2,
-    /// The timer fired. The record contains its deadline, and the number of its deadlines that had passed.
+    /// The timer fired. The record contains its deadline, and how many deadlines had passed, which can be several for a
+    /// periodic timer.
     Fired = 3,
 }
 

@@ -32,10 +32,11 @@ pub(crate) struct Publications {
     pub(crate) count: u64,
     /// For each event that was added to a session: the session, and the sequence number of the event in that session.
     pub(crate) delivered: Vec<(SessionId, u64)>,
-    /// The sessions whose unacknowledged events have exceeded the limit, and that are to be expired at the end of this
-    /// entry. Only older cluster versions end sessions for this reason.
+    /// The sessions that have too many unacknowledged events. They are expired at the end of this entry, unless the
+    /// entry has acknowledged those events by then. This happens only before the cluster version `Rules::READERS`.
     pub(crate) overflowed: Vec<SessionId>,
-    /// The last session to which the machine tried to publish although it was not open. `testing::check` reports it.
+    /// The last session that was not open when the machine tried to publish to it. `testing::check` reports that
+    /// mistake.
     pub(crate) missed: Option<SessionId>,
 }
 

@@ -5,8 +5,7 @@
 //! current deadline. So an active session costs one heap operation per timeout, and a command costs none.
 //!
 //! The queue is derived from the session table, and is not replicated. Followers fill it too, but only a leader
-//! processes the due reminders. The reminder of an ended session is removed when it comes due, or when such reminders
-//! outnumber the open sessions.
+//! processes the due reminders. The reminder of an ended session stays until it comes due or `prune` removes it.
 
 use crate::sessions::session_table::SessionTable;
 use alloc::collections::BinaryHeap;
@@ -15,8 +14,8 @@ use margay_types::{LogTime, SessionId};
 
 /// `prune` does nothing unless the queue has more reminders than this.
 const PRUNE_ABOVE_REMINDERS: usize = 1_024;
-/// A session that was reported as due, and is still open, is reported again after its timeout divided by this number.
-/// The entry that was to expire it may have been lost in a change of leader.
+/// A due session that stays open is reported again after its timeout divided by this number. That is necessary because
+/// the log entry that should expire the session may get lost in a change of leader.
 const REPORT_AGAIN_DIVISOR: u64 = 4;
 
 /// A min-heap of the times at which sessions must be checked for expiry.

@@ -5,8 +5,8 @@
 //! two operations:
 //!
 //! * A *refresh* restarts the timeouts of all sessions.
-//! * An *extension* does the same, but moves the start of a session's timeout by at most one timeout beyond the
-//!   session's last refresh or activity.
+//! * An *extension* does the same, but with a limit. However many extensions there are, a session's deadline is at most
+//!   two timeouts after its last refresh or activity.
 //!
 //! Each operation only sets a *floor*: a lower bound on the time from which timeouts count. Times are in log time,
 //! which is the group's replicated clock.
@@ -40,8 +40,7 @@ impl TimeoutFloors {
             .clamp(refreshed, refreshed.plus_ns(session.timeout_ns))
     }
 
-    /// Returns whether the timeout of `session` relies on an extension, because the session has had no refresh or
-    /// activity since.
+    /// Returns whether `session` has had no refresh or activity since the last extension.
     pub(crate) fn relies_on_extension(self, session: &Session) -> bool {
         session.refreshed.max(self.refreshed) < self.extended
     }

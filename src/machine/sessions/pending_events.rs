@@ -37,8 +37,8 @@ struct EventHeader {
     index: Index,
     time: LogTime,
     ordinal: u64,
-    /// The position of the payload: an index into `shared` if `is_shared`, and otherwise an offset into `buffer`. It
-    /// counts from the creation of the queue, so subtract `shared_from` or `buffer_from`.
+    /// The position of the payload in `PendingEvents::shared` if `is_shared`, and otherwise in `PendingEvents::buffer`.
+    /// The position includes what was removed from the front since, so subtract `shared_from` or `buffer_from`.
     at: usize,
     length: u32,
     is_shared: bool,
@@ -48,6 +48,7 @@ struct EventHeader {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingEvents {
     events: VecDeque<EventHeader>,
+    /// The total size of the events, including overhead.
     bytes: u64,
     /// The concatenated payloads of the events that are not shared. Copying them here avoids an allocation for each
     /// event.
@@ -120,8 +121,7 @@ impl PendingEvents {
         self.bytes
     }
 
-    /// Appends an event, and returns the size that it counts towards the limits. The payload is copied unless `shared`
-    /// is given.
+    /// Appends an event, and returns its size including overhead. The payload is copied unless `shared` is given.
     #[inline]
     pub(crate) fn push(&mut self, event: &Event, shared: Option<&Arc<[u8]>>) -> u64 {
         let head = EventHeader {
@@ -187,8 +187,8 @@ impl PendingEvents {
         None
     }
 
-    /// Frees the bytes of `buffer` before the position `end`, if they are at least half of its contents. This moves the
-    /// remaining bytes to the front.
+    /// Frees the bytes of `buffer` before the position `end`, if they make up at least half of the buffer. This moves
+    /// the remaining bytes to the front.
     fn free_up_to(&mut self, end: Option<usize>) {
         let Some(end) = end else { return };
         let dead_bytes = end - self.buffer_from;

@@ -30,7 +30,8 @@ use margay_types::{ClientId, Index, LogTime, SequenceNumber, SessionId};
 
 /// Outputs up to this size are stored inline, without an allocation.
 const INLINE_BYTES: usize = 32;
-/// The bytes that are counted for each session whose receipt of events a cached output waits for.
+/// A cached output can wait until other sessions have received its command's events. Each of those sessions adds this
+/// number of bytes to the size of the output.
 const RECEIVER_BYTES: u64 = 16;
 /// The queue of outputs is shrunk only if its capacity is above this number.
 const OUTPUTS_SHRINK_ABOVE: usize = 16;
@@ -43,8 +44,8 @@ enum Bytes {
         bytes: [u8; INLINE_BYTES],
     },
     Shared(Arc<[u8]>),
-    /// The output of a linearizable command, with the events that must be received before it is answered. They are
-    /// stored here so that any later leader waits for them too.
+    /// The output of a linearizable command, with the events that the command has published. The client gets the output
+    /// only after those events were received. They are stored here so that a later leader waits for them too.
     Awaiting(Arc<[u8]>, Arc<Awaited>),
 }
 
@@ -144,6 +145,7 @@ pub(crate) struct Session {
     pub(crate) timeout_ns: u64,
     /// The events that the client has not acknowledged. The queue is allocated on demand, and may be empty.
     pub(crate) pending: Option<Box<PendingEvents>>,
+    /// What happens when the unacknowledged events exceed their limits.
     pub(crate) overflow: Overflow,
     /// Whether an operator has ended the session, at the time in `refreshed`. It stays in the table for one more
     /// timeout (see `revoking.rs`).
@@ -288,8 +290,7 @@ impl Session {
         self.pending.as_ref().map_or(0, |pending| pending.bytes())
     }
 
-    /// Returns whether the event after `number` has been dropped, and the session's policy is to end rather than lose
-    /// an event.
+    /// Returns whether the event after `number` has been dropped, and the session's policy is `Overflow::EndSession`.
     pub(crate) fn is_cut_off_at(&self, number: u64) -> bool {
         let kept = self.pending.as_ref().map_or(0, |it| it.len() as u64);
         self.overflow == Overflow::EndSession && kept > 0 && number < self.event_counter - kept

@@ -8,14 +8,15 @@
 //! ```
 //!
 //! * A client has at most one open session, and numbers its attempts to open one. Repeating the latest attempt returns
-//!   the same session, a lower attempt is refused, and a higher attempt replaces the previous session.
+//!   the same session, a lower attempt is refused, and a higher attempt replaces the previous session. Sessions for
+//!   idempotency keys follow other rules (see `keyed_sessions.rs`).
 //! * A session expires if its client is silent for the session's timeout, measured in log time (the group's replicated
-//!   clock). The first entry of a term extends all sessions, each by at most one timeout beyond its last refresh. All
-//!   timeouts restart when an operator skips a failed callback, or recovers the group after the loss of its quorum.
-//!   Both operations change only a single number (see `floors.rs`).
+//!   clock). The expiry of all sessions is postponed when a new term begins, when an operator skips a failed callback,
+//!   and when an operator recovers the group by force (see `floors.rs`).
 //! * Ended sessions are remembered, so that a late client learns how its session ended, and a delayed duplicate of its
 //!   open request does not open a new session. The sessions that ended first are forgotten first.
-//! * The table can be cloned in nearly constant time, which keeps taking a checkpoint (a snapshot) cheap.
+//! * The table is cheap to clone, because a clone shares most of its data. That keeps taking a checkpoint (a snapshot)
+//!   cheap.
 
 use crate::encoding::digest::Digest;
 use crate::entries::limits::{
@@ -84,7 +85,8 @@ pub(crate) struct EndedSession {
 /// The result of opening a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenResult {
-    /// A new session is to begin. `replaced` is the client's previous session, if the new one has ended it.
+    /// A new session is to begin. `replaced` is the client's previous session, if that was still open and has been
+    /// ended.
     New { replaced: Option<SessionId> },
     /// This attempt has already opened a session, which is still open.
     Same(SessionId),
@@ -98,15 +100,20 @@ pub(crate) enum OpenResult {
 #[derive(Clone, Debug, Default)]
 #[repr(C)]
 pub(crate) struct SessionTable {
+    /// The total size of the cached command outputs of all sessions.
     cached_bytes: u64,
+    /// Lower bounds on the time from which the timeouts of all sessions count.
     floors: TimeoutFloors,
     /// The most recently active session and its slot. This saves a lookup, because the events of a command and the next
     /// command usually concern the same session.
     last_heard: Option<(SessionId, Slot)>,
     open: SessionMap<Session>,
     clients: shared::Map<ClientId, LatestSession>,
+    /// The remembered ended sessions, each with its key in `endings`.
     ended: shared::Map<SessionId, (u64, EndedSession)>,
+    /// The ids of the sessions in `ended`, numbered in the order in which they ended.
     endings: shared::Map<u64, SessionId>,
+    /// The next key for `endings`.
     endings_count: u64,
     /// The total size of the unacknowledged events of all sessions.
     event_bytes: u64,
@@ -220,8 +227,9 @@ impl SessionTable {
         &mut self.floors
     }
 
-    /// Decides the result of an open entry, whose index is `id`, and ends the client's previous session if it is
-    /// replaced. If the result is `New`, the caller must then call `begin` to add the new session.
+    /// Handles a log entry that asks to open a session. `id` is the index of the entry, and becomes the id of a new
+    /// session. Ends the client's previous session if it is replaced. If the result is `New`, the caller must then call
+    /// `begin` to add the new session.
     pub(crate) fn on_open(&mut self, id: SessionId, open: &Open, limits: &Limits) -> OpenResult {
         let latest = self.clients.get(&open.client()).copied();
         let before = latest.filter(|latest| self.find(latest.session).is_some());
@@ -333,8 +341,9 @@ impl SessionTable {
         session.event_counter
     }
 
-    /// Trims the session's unacknowledged events to their limits. Returns `false` if the session's policy is
-    /// `Overflow::EndSession`, and its events exceed the limits or an unacknowledged one was dropped earlier.
+    /// Trims the session's unacknowledged events to their limits. Returns `false` if the policy `Overflow::EndSession`
+    /// demands that the session ends. That is the case if the events exceeded the limits, or if an unacknowledged event
+    /// was dropped earlier.
     #[inline]
     pub(crate) fn try_bound_events(&mut self, slot: Slot, now: LogTime) -> bool {
         let session = self.at(slot);

@@ -14,8 +14,10 @@ use core::hint::select_unpredictable;
 /// outstanding.
 pub(crate) const BATCH_KEYS_MAX: usize = 16;
 
-/// Runs interleaved binary searches, one in each slice of `nodes` for the corresponding key. No slice may be empty.
-/// Afterwards, each slice begins with its last item that is not above the key, or with its first item if all are above.
+/// Runs interleaved binary searches: for each `i`, searches the slice `nodes[i]` for `keys[i]`. No slice may be empty.
+///
+/// Each slice is shrunk so that it begins with the result. The result is the last item that is not above the key, or
+/// the first item if all are above.
 #[inline]
 fn narrow<T, Q: Ord + ?Sized>(nodes: &mut [&[T]], keys: &[&Q], key_of: impl Fn(&T) -> &Q) {
     let mut longest = 0;

@@ -15,8 +15,8 @@ use core::ops::Range;
 
 /// The maximum number of entries in a leaf, and of children in an inner node.
 pub(super) const NODE_MAX: usize = 32;
-/// The longest prefix that a guide stores. Keys that also share the four bytes after it have equal heads, and are
-/// compared as in a tree without guides.
+/// The length of the longest prefix that a guide stores. If keys share a prefix that is at least four bytes longer,
+/// their heads are equal, and the guide does not narrow the search.
 const PREFIX_BYTES_MAX: usize = 63;
 
 /// Narrows the search for a key of type `Q`.
@@ -71,8 +71,8 @@ pub(crate) struct PrefixGuide {
 }
 
 impl PrefixGuide {
-    /// Returns the head of `key`. If `key` does not begin with the prefix, returns how it compares with all keys that
-    /// do.
+    /// Returns the head of `key`. If `key` does not begin with the prefix, returns `Err` with whether it is less or
+    /// greater than the node's keys.
     #[inline]
     fn head_of(&self, key: &[u8]) -> Result<u32, Ordering> {
         let prefix = &self.prefix[..usize::from(self.prefix_len)];

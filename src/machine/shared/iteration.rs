@@ -84,10 +84,11 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     }
 }
 
-/// An iterator over the entries of a tree in ascending order. `entries` is the rest of the current leaf, and `above`
-/// has the remaining children of each of the leaf's ancestors.
+/// An iterator over the entries of a tree in ascending order.
 pub(crate) struct Iter<'a, K, V, G> {
+    /// The remaining entries of the current leaf.
     entries: slice::Iter<'a, (K, V)>,
+    /// The remaining children of each ancestor of the current leaf.
     above: Vec<slice::Iter<'a, Child<K, V, G>>>,
 }
 

@@ -22,8 +22,8 @@ pub use prefetch::{prefetch, prefetch_ends};
 /// then discard their entries as they decode them. A large collection that implements `Deserialize` by hand should do
 /// the same, or else the state is in memory twice.
 ///
-/// This also returns true while a state that was just encoded is serialized again, to check whether it has skipped any
-/// fields.
+/// This also returns `true` during a second check: after a state was encoded, it is serialized again to find skipped
+/// fields. Without the feature `std`, the result is always `false`.
 #[must_use]
 pub fn is_on_trial() -> bool {
     crate::encoding::trial::is_active()

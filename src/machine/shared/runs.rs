@@ -97,10 +97,10 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
     }
 
     /// Inserts further entries right after `key`, until the leaf of `key` is full or `next` returns `None`. Returns how
-    /// many were inserted.
+    /// many were inserted. `below` is the exclusive upper bound for the keys of this node, if there is one.
     ///
-    /// `next` receives a lower and an optional upper bound, and returns the next entry only if its key lies strictly
-    /// between them. `below` is the upper bound for the keys of this node.
+    /// `next` receives a lower bound and an optional upper bound. It returns the next entry only if the entry's key
+    /// lies strictly between these bounds.
     fn fill_leaf(
         &mut self,
         key: &K,

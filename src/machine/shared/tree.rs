@@ -43,6 +43,7 @@ pub(super) enum Node<K, V, G> {
 
 #[derive(Clone, Debug)]
 pub(super) struct Child<K, V, G> {
+    /// The separator key: a lower bound on the keys in `node`. It is ignored for a node's first child.
     pub(super) from: K,
     pub(super) node: Arc<Node<K, V, G>>,
     /// The number of entries in this child's subtree.
@@ -51,6 +52,7 @@ pub(super) struct Child<K, V, G> {
 
 /// The result of an insertion.
 struct InsertResult<K, V, G> {
+    /// Whether the key was added, rather than its value replaced.
     is_new: bool,
     /// The new right sibling, if the node was full and had to be split.
     split: Option<Child<K, V, G>>,
@@ -220,9 +222,10 @@ where
 /// Returns the number of leading items for which `is_before` holds, like `partition_point`. `K` is the type of the
 /// keys.
 ///
-/// Removals use this function. Removed keys are mostly old, so their nodes are not in the CPU cache, and each step of a
-/// binary search would wait for a cache miss. The comparisons of a linear scan are independent, so their cache misses
-/// overlap. The scan is therefore faster if the keys are plain numbers, which is assumed if `K` needs no drop.
+/// If `K` needs no drop, the keys are assumed to be plain numbers, and this scans linearly. Otherwise it does a binary
+/// search. The scan is faster for removals, which use this function: removed keys are mostly old, so their nodes are
+/// not in the CPU cache. Each step of a binary search would wait for a cache miss, whereas the cache misses of a scan
+/// overlap.
 fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     if core::mem::needs_drop::<K>() {
         return items.partition_point(is_before);

@@ -1,8 +1,10 @@
 //! Runs a state machine in a unit test, without Raft, disks or a network.
 //!
 //! The test `Host` wraps the real `Host` that runs machines in a server, and turns method calls into committed log
-//! entries. *Log time*, the machine's clock, advances only when the test says so. To *rebuild* the machine is to
-//! restore it from a checkpoint and from the log entries that it keeps, as a restart would.
+//! entries. *Log time*, the machine's clock, advances only when the test says so.
+//!
+//! A machine can *keep* log entries, so that their data need not go into its checkpoints. To *rebuild* the machine is
+//! to restore it from a checkpoint and from its kept entries, as a restart would.
 
 use crate::encoding::codec::{Decode, Encode};
 use crate::entries::command_header::CommandHeader;
@@ -80,12 +82,14 @@ pub struct Host<M> {
     pub(super) host: crate::host::host::Host,
     answers: Answers,
     now: LogTime,
+    /// The number of clients that `open` has created.
     clients: u64,
     /// The encoded events that each session has received, and that the test has not taken yet.
     received: BTreeMap<SessionId, Vec<Vec<u8>>>,
     /// The log time and payload of each entry that the machine keeps, for rebuilds. Released entries stay here until
     /// the next `rebuild`.
     log: BTreeMap<Index, (LogTime, Vec<u8>)>,
+    /// Whether the machine is rebuilt after each log entry.
     is_rebuilding: bool,
     machine: PhantomData<fn(&M)>,
 }
@@ -163,8 +167,8 @@ impl<M: Operations> Host<M> {
         self.now = self.now.plus_ns(nanoseconds);
     }
 
-    /// Advances log time (the machine's clock) as in a real group, so that each timer fires at its deadline. Sessions
-    /// do not expire by themselves.
+    /// Advances log time (the machine's clock) as in a real group. Unlike `advance`, this applies a tick at the
+    /// deadline of each timer, so that the timer fires. Sessions do not expire by themselves.
     pub fn pass(&mut self, time: Duration) {
         let begin = self.now;
         self.advance(time);
@@ -207,7 +211,7 @@ impl<M: Operations> Host<M> {
         timers.map(|timer| timer.key).collect()
     }
 
-    /// Returns a session to which the last entry tried to publish although it was not open, if there is one.
+    /// Returns a session that was not open when the last entry tried to publish to it, if there is one.
     pub(super) fn missed(&self) -> Option<SessionId> {
         self.answers.effects.side.publications.missed
     }
@@ -248,13 +252,13 @@ impl<M: Operations> Host<M> {
         self.apply(Input::Tick);
     }
 
-    /// Simulates a restore from a backup or a forced recovery that has lost no entries. This begins a new *era*: the
-    /// [`crate::Context::serial`] of the next entry jumps to a higher range.
+    /// Simulates a restore from a backup or a forced recovery that has lost no entries. The [`crate::Context::serial`]
+    /// of the next entry jumps to a higher range.
     pub fn recover(&mut self) {
         self.host.on_recovered(1);
     }
 
-    /// Sets the cluster version (the *rules*), to test a machine in a cluster whose upgrade is not finalized.
+    /// Sets the cluster version, to test a machine in a cluster whose upgrade is not finalized.
     #[doc(hidden)]
     pub fn set_rules(&mut self, rules: Rules) {
         self.host.rules = rules;

@@ -1,11 +1,12 @@
-//! Checks with random steps the *law* that every state machine must obey: replicas that apply the same entries are
-//! equal.
+//! Checks with random steps that a state machine obeys the basic law of replication: replicas that apply the same
+//! entries are equal.
 //!
-//! Two hosts run the machine and take the same steps. One of them is often *rebuilt*, which means restored from a
-//! checkpoint and from the log entries that the machine keeps. A difference between the hosts reveals nondeterminism,
-//! or state that a restart would lose.
+//! Two hosts run the machine and take the same steps. One of them is often *rebuilt* as after a restart, from a
+//! checkpoint and from the log entries that the machine has asked to keep. A difference between the hosts reveals
+//! nondeterminism, or state that a restart would lose.
 //!
-//! A run also simulates recoveries. Each begins a new *era*, in which `Context::serial` jumps to a higher range.
+//! A run also simulates that an operator recovers the group by force. Each recovery begins a new *era*, in which
+//! `Context::serial` jumps to a higher range.
 
 use crate::entries::limits::TIMER_NS_MAX;
 use crate::guard;
@@ -22,7 +23,9 @@ use margay_types::{Index, OperationId, Random, SessionId};
 use zerocopy::IntoBytes;
 
 const STEPS_PER_SEED: u64 = 120;
+/// The average number of steps between two changes of the options.
 const STEPS_PER_ALTER: u64 = 25;
+/// The average number of steps between two recoveries.
 const STEPS_PER_ERA: u64 = 100;
 
 /// The time limit for `freeze`. In a server, `freeze` blocks a thread that many groups share.
@@ -30,10 +33,10 @@ const FREEZE_TIME_MAX: Duration = Duration::from_millis(1);
 /// The number of attempts to meet `FREEZE_TIME_MAX`. One success is enough, because the computer may be busy.
 const FREEZE_TRIES: usize = 50;
 
-/// The number of random queries that are compared at each index.
+/// The number of random queries that are compared at each log index.
 const QUERIES_PER_INDEX: usize = 2;
 
-/// The part of a failure message that explains why two hosts with the same log can differ although no state was lost.
+/// The part of a failure message that names the usual causes of nondeterminism.
 const NONDETERMINISM: &str = "it uses the order of a hash map, a clock or a random number";
 
 /// A hint that is added to a failure message after a new era has begun, about a common mistake in `reinstate`.
@@ -89,7 +92,9 @@ struct Run<M: Workload> {
     options_random: Random,
     /// A separate generator for the recoveries that begin eras, so that they do not consume numbers from `random`.
     era_random: Random,
+    /// The host that is never restarted.
     running: Host<M>,
+    /// The host that is often rebuilt.
     rebuilt: Host<M>,
     sessions: Vec<SessionId>,
     outputs: Vec<PastOutput>,

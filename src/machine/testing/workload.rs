@@ -16,8 +16,8 @@ pub trait Workload: Operations {
     /// Generates the next command. Use few distinct keys and values, so that commands often affect each other.
     fn draw(random: &mut Random) -> Drawn<Self>;
 
-    /// Generates the next command while this older version is in force. Implement it if a later version has added
-    /// commands, because a group refuses those until their version is in force.
+    /// Generates the next command while `version`, an older version of the machine, is in force. Implement this if a
+    /// later version has added commands, because a group refuses those until their version is in force.
     fn draw_old(version: u32, random: &mut Random) -> Drawn<Self> {
         let _ = version;
         Self::draw(random)

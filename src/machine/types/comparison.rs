@@ -17,15 +17,17 @@ pub struct Comparison {
     /// Descriptions of the compatible changes: new operations, and new variants at the end of enums. Old bytes keep
     /// their meaning.
     pub additions: Vec<String>,
-    /// Descriptions of the incompatible changes, because of which old bytes would be misread.
+    /// Descriptions of the incompatible changes, after which old bytes would be misread or could not be used.
     pub breaks: Vec<String>,
+    /// The ids of the commands that the older version lacks.
     pub(crate) new_commands: Vec<u16>,
     /// The name of each enum that has gained variants, with the index of its first new variant.
     pub(crate) new_variants: Vec<(String, usize)>,
 }
 
-/// Compares the shape `new` with the older shape `old`. Only the old types whose role passes `is_compared` are
-/// compared. `old` is `None` if it could not be decoded, which is reported as an incompatible change.
+/// Compares the shape `new` with the older shape `old`. A type of `old` is skipped unless `is_compared` accepts its
+/// role (command, state and so on). `old` is `None` if it could not be decoded, which is reported as an incompatible
+/// change.
 pub(crate) fn compare(
     old: Option<&Shape>,
     new: &Shape,
@@ -89,7 +91,9 @@ fn is_well_formed(shape: &Shape) -> bool {
 struct Walk<'a> {
     old: &'a Shape,
     new: &'a Shape,
+    /// The role of the root type that is being compared.
     role: Role,
+    /// The pairs of an old and a new node index that were already compared.
     seen: BTreeSet<(usize, usize)>,
     /// The pairs of an old and a new node that are still to be compared, each with the path of its field for messages.
     pending: Vec<(usize, usize, String)>,
@@ -209,8 +213,8 @@ fn wrapped(node: &Node) -> Option<usize> {
     }
 }
 
-/// Returns whether `wrapper` may be treated as a wrapper around `other`. It may not if both are structs with the same
-/// name, because then one struct has gained or lost fields.
+/// Returns whether `wrapper` may be treated as a wrapper around `other`. That is not so if both are structs with the
+/// same name: they are then the same struct, which has gained or lost fields.
 fn may_unwrap(wrapper: &Node, other: &Node) -> bool {
     other.form != STRUCT || wrapper.name != other.name
 }

@@ -1,5 +1,6 @@
 //! Describes *flaws* to the author of a state machine. A flaw is a property of a type that Margay's encoding cannot
-//! represent, usually a serde attribute that needs the names or types of values in the encoded bytes.
+//! represent. The encoded bytes contain neither names nor type tags, and the usual flaw is a serde attribute that needs
+//! them.
 
 use crate::types::shape::Role;
 use alloc::string::String;

@@ -1,8 +1,10 @@
 //! Checks the types of a state machine before any data depends on them.
 //!
-//! The encoding stores neither names nor type tags. So some serde attributes cannot work, and a type that has changed
-//! misreads old bytes. The compiler detects neither problem. This module finds the unusable attributes (*flaws*), and
-//! records the structure of the types (their *shape*), so that it can be compared with that of an older binary.
+//! The encoding stores neither names nor type tags. That causes two problems, which the compiler does not detect:
+//!
+//! * Some serde attributes cannot work. This module finds them, and reports them as *flaws*.
+//! * A type that has changed misreads old bytes. This module records the structure of the types, called their *shape*,
+//!   and compares it with the shape from an older binary.
 //!
 //! ```text
 //!   type ── sampling: its Deserialize builds a value of each variant ──> shape ── comparison ──> additions, breaks

@@ -23,9 +23,9 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Creates a trace for a checkpoint's state, which tolerates skipped fields at the very end. The state's decoder
-    /// may treat the end of the bytes as missing fields. If it does not, decoding fails rather than producing a wrong
-    /// state.
+    /// Creates a trace for the state in a checkpoint, which tolerates skipped fields at the very end. Such fields are
+    /// harmless: the decoder runs out of bytes, and either treats the fields as missing or fails. It cannot produce a
+    /// wrong state.
     pub(crate) fn allowing_short_end() -> Self {
         Self {
             allows_short_end: true,

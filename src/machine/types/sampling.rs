@@ -4,10 +4,14 @@
 //! answers these requests with made-up values, and records each type that it meets as a `Node`. `sampling_serde`
 //! connects it to serde.
 //!
-//! A *run* is one attempt to build a sample. It follows a *route*, which is the sequence of variants and fields that
-//! leads from the root type to one variant of one nested type. Off the route, the sampler makes a *choice* of variant
-//! or sample value for each node. It takes the choice that has worked before, or else tries the choices one after
-//! another in repeated runs. In this way it gets past recursive types, and past types that reject some values.
+//! * A *run* is one attempt to build a sample.
+//! * A *route* is a sequence of variants and fields that leads from the root type to one variant of a nested type. A
+//!   run follows its route in order to reach that variant.
+//! * A *choice* is the variant or sample value that is used for a node.
+//!
+//! For a node that is off the route, the sampler takes the choice that has worked before. If there is none, it tries
+//! the choices one after another in repeated runs. In this way it gets past recursive types, and past types that reject
+//! some values.
 
 use crate::types::flaw::{Flaw, FlawCause};
 use crate::types::shape::{BYTES, ENUM, LIST, MAP, Node, OPTION, STRUCT, TEXT, Variant};
@@ -44,8 +48,8 @@ struct NodeChoices {
 pub struct Sampler {
     nodes: Vec<Node>,
     node_choices: Vec<NodeChoices>,
-    /// The index in `nodes` of each type, by its form (such as struct or list), its name, and the type name of its
-    /// visitor.
+    /// Maps each type to its index in `nodes`. The key consists of the type's form (such as struct or list), its name,
+    /// and the type name of its serde visitor.
     node_indexes: BTreeMap<(&'static str, &'static str, &'static str), usize>,
     pub(crate) exploration: Exploration,
     run: Run,
@@ -58,6 +62,7 @@ pub(crate) struct Exploration {
     /// between the index of a variant and the index of a field.
     pub(crate) routes: Vec<(usize, Vec<usize>)>,
     pub(crate) flaws: Vec<Flaw>,
+    /// Whether a type was met inside a value of the same type.
     pub(crate) is_recursive: bool,
 }
 
@@ -66,10 +71,12 @@ struct Run {
     route: Vec<usize>,
     /// Whether the run prefers values that are not empty or zero when it is off the route.
     is_full: bool,
-    /// The node, variant and current field of each value that is under construction, outermost first.
+    /// The stack of the values that are under construction, outermost first. Each item is the index of the value's
+    /// node, of its variant, and of its current field.
     open: Vec<(usize, usize, usize)>,
     /// The number of leading items of `open` that are on the route.
     on_route: usize,
+    /// The number of values that this run has begun.
     values: usize,
     /// Whether the run has failed in a way that makes a node try its next choice in the next run.
     has_learned: bool,
@@ -218,8 +225,8 @@ impl Sampler {
         }
     }
 
-    /// Records that the enum under construction has no variant with the chosen index. Its list of names includes
-    /// aliases, and so is longer than the number of its variants.
+    /// Records that the enum under construction has no variant with the chosen index. This happens because the number
+    /// of variants is estimated from a list of names that includes aliases.
     pub(crate) fn on_no_variant(&mut self) {
         let (number, variant, _) = *self.run.open.last().expect("it is an enum");
         self.nodes[number].variants.truncate(variant);
@@ -233,9 +240,12 @@ impl Sampler {
         Stop
     }
 
-    /// Records a flaw and ends the run, because the current type has asked for the name of a field or variant. With
-    /// `serde(tag, content)`, the current type is a helper that serde declares inside the enum's `deserialize`, and its
-    /// name contains the enum's name. With `serde(flatten)`, the current type is the struct itself.
+    /// Records a flaw and ends the run, because the current type has asked for the name of a field or variant. Two
+    /// attributes cause that:
+    ///
+    /// * `serde(tag, content)`: the current type is a helper that serde declares inside the enum's `deserialize`. The
+    ///   enum's name is extracted from the helper's name.
+    /// * `serde(flatten)`: the current type is the struct itself.
     pub(crate) fn refuse_name(&mut self) -> Stop {
         let implementation = self.run.type_name.rsplit_once(">::deserialize::");
         match implementation.and_then(|(it, _)| it.split_once(" for ")) {

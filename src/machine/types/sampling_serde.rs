@@ -219,7 +219,9 @@ impl<'de> Deserializer<'de> for &mut Sampler {
 /// Supplies the fields of a value, or the items of a collection.
 struct ItemSampler<'a> {
     sampler: &'a mut Sampler,
+    /// The number of fields or items that are still to be supplied.
     left: usize,
+    /// The type name of the value or collection that is being built.
     owner: &'static str,
 }
 

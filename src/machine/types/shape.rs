@@ -1,8 +1,8 @@
 //! Defines the *shape* of a state machine's types, which a group stores in order to detect a binary with incompatible
 //! types.
 //!
-//! A shape contains everything that determines how the types are decoded. It also contains the names of fields and
-//! variants, which reveal when one of them has moved.
+//! A shape records the structure that each type's `Deserialize` reveals. It includes the names of fields and variants,
+//! which show when one of them has moved. It does not cover types that implement `Decode` by hand.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -29,7 +29,7 @@ pub enum Role {
     Event,
     /// The machine's options.
     Options,
-    /// The residual, which is the state that the machine writes into a checkpoint.
+    /// The state that the machine writes into a checkpoint.
     State,
 }
 
@@ -51,13 +51,14 @@ impl fmt::Display for Role {
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "postcard", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Shape {
-    /// The index in `nodes` of the type that has each role. `None` for a type that implements `Decode` by hand.
+    /// Each role, with the index of its type in `nodes`. The index is `None` for a type that implements `Decode` by
+    /// hand.
     pub(crate) roots: Vec<(Role, Option<usize>)>,
     pub(crate) nodes: Vec<Node>,
 }
 
-/// The structure of one type. A struct has one variant, and a primitive type has none. An option, a list and a map have
-/// two variants: empty and not empty.
+/// The structure of one type. Every type is described as if it were an enum. A struct has one variant, and a primitive
+/// type has none. An option, a list or a map has two variants: empty, and with an element.
 #[derive(Debug)]
 #[cfg_attr(feature = "postcard", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Node {
@@ -81,8 +82,9 @@ pub(crate) const BYTES: &str = "bytes";
 pub(crate) struct Variant {
     /// The name of the variant, or an empty string if it is not known.
     pub(crate) name: String,
-    /// The name and the node index of each field. Fields are discovered by building sample values, so if the type of a
-    /// field rejects all samples, the fields after it are missing.
+    /// The name and the node index of each field. Fields are found by feeding made-up values to the type's
+    /// `Deserialize`. If a field accepts none of these values, the later fields are never reached, and are missing
+    /// here.
     pub(crate) fields: Vec<(String, Option<usize>)>,
     /// Whether `fields` is known to be complete.
     pub(crate) is_whole: bool,

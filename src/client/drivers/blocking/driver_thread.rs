@@ -16,8 +16,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{io, process, thread};
 
-/// How long dropping the last handle blocks while the thread closes the sessions. The drop waits because the process
-/// may exit right afterwards.
+/// The longest time for which dropping the last handle blocks, while the thread closes the sessions. The drop waits
+/// because the process may exit right afterwards.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The sending end of the thread's request queue. When this is dropped, the thread closes all sessions and ends.
@@ -30,6 +30,7 @@ pub(super) struct DriverThread {
     /// The id of the process that started the thread. After a fork, the child process has the queue, but not the
     /// thread.
     process: u32,
+    /// Receives a message when the thread ends.
     ended: AnswerReceiver<()>,
     pub(super) state: WatchCell<ClientState>,
 }
@@ -135,8 +136,8 @@ impl Drop for DriverThread {
     }
 }
 
-/// Runs the thread's event loop until the client is closed or its last handle is dropped, and then until its sessions
-/// are closed or the deadline for that has passed.
+/// Runs the thread's event loop. The shutdown begins when the client is closed or its last handle is dropped. The loop
+/// ends when the shutdown is complete or its deadline has passed.
 fn drive(
     mut driver: Driver,
     dispatcher: &mut Dispatcher,

@@ -9,8 +9,9 @@ use core::time::Duration;
 use margay_machine::DecodeOwned;
 use margay_types::SessionId;
 
-/// An iterator over the events of one session. Each event is delivered once and in order, even when connections break
-/// and leaders change. `next` blocks without a timeout.
+/// An iterator over the events of one session. Events arrive in order and without duplicates, even when connections
+/// break and leaders change. A reader that falls too far behind can lose events, which is reported as an error. `next`
+/// blocks without a timeout.
 ///
 /// The iterator ends after [`EventError::SessionEnded`]. It does not keep its session or its client alive.
 #[derive(Debug)]

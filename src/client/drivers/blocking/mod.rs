@@ -60,11 +60,11 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct Client {
     thread: Arc<DriverThread>,
-    /// The newest cluster map that this handle has seen.
+    /// The cluster map from the time of connecting, or from the last `refresh_map`.
     map: Arc<SlotMap>,
     timeout_ns: u64,
-    /// The options for the sessions and queries of this handle. Its `renewal` applies only to sessions opened with
-    /// `open_own`.
+    /// The options for the sessions and queries of this handle. The option `renewal` applies only to sessions opened
+    /// with `open_own`.
     strategy: Strategy,
 }
 
@@ -138,7 +138,7 @@ impl Client {
         client
     }
 
-    /// Returns the newest cluster map that this handle has seen.
+    /// Returns this handle's copy of the cluster map, which [`Self::refresh_map`] updates.
     #[must_use]
     pub fn map(&self) -> &Map {
         &self.map.map
@@ -414,7 +414,8 @@ impl Client {
             deadline_ns,
             answer,
         };
-        // If the thread is gone, there is nothing left to close.
+        // If the thread is gone, there is nothing left to close. Posting also fails if the queue is full or the process
+        // has forked, and the shutdown is then not requested.
         if self.thread.post(end).is_err() {
             return Ok(());
         }

@@ -1,8 +1,8 @@
-//! Calls a state machine whose Rust types the program does not have, as a gateway must.
+//! Calls a state machine whose Rust types the program does not have. A gateway needs this, for example.
 //!
-//! `Client::any_keyspace` of either client finds a keyspace, whichever state machine it runs. The sessions of that
-//! keyspace have methods with `_encoded` in their names. These take the id and the encoded bytes of an operation, and
-//! give the same guarantees as the typed calls.
+//! `Client::any_keyspace`, in the Tokio and in the blocking client, finds a keyspace whichever state machine it runs.
+//! The sessions of that keyspace have methods with `_encoded` in their names. These methods take the id and the encoded
+//! bytes of an operation, and give the same guarantees as the typed calls.
 
 use crate::calls::answer::AnswerReceiver;
 use crate::calls::fate::{Delivered, Fate, Reply};
@@ -61,14 +61,16 @@ pub enum Until {
     /// The call returns when the command is applied (the consistency level `Sequential`).
     /// [`Delivered::is_received_by_all`] is then `false`.
     Applied,
-    /// The call returns when the sessions have also received the events that the command published (the consistency
-    /// level `Linearizable`).
+    /// The call returns when the command is applied, and its events have reached the sessions to which they were
+    /// published (the consistency level `Linearizable`). The wait for the events is limited, and
+    /// [`Delivered::is_received_by_all`] says whether it succeeded.
     Received,
 }
 
 impl Until {
-    /// Returns the extra answer that one attempt to send the command should request from the driver. For `Received`,
-    /// stores in `receipt` the channel that reports whether all sessions received the events.
+    /// Returns what the driver should report besides the command's output. For `Received`, that is whether all sessions
+    /// received the events, and the channel for this report is stored in `receipt`. Called once for each attempt to
+    /// send the command.
     pub(crate) fn extra_answer(self, receipt: &mut Option<AnswerReceiver<bool>>) -> ExtraAnswer {
         match self {
             Self::Applied => ExtraAnswer::Nothing,
@@ -77,6 +79,7 @@ impl Until {
     }
 }
 
+/// Adds to the outcome of a command whether all sessions received its events, as reported through `receipt`.
 pub(crate) fn delivered(
     fate: Fate,
     receipt: Option<AnswerReceiver<bool>>,

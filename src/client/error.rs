@@ -20,7 +20,7 @@ pub enum SubmitError {
     /// The session is not open yet, is closing, or was lost.
     #[error("the session is not open")]
     NotOpen,
-    /// The payload is larger than any group accepts.
+    /// The payload is larger than the client's limit, `Options::command_bytes_max`.
     #[error("the command has {bytes} bytes; at most {bytes_max} are allowed")]
     TooLarge {
         /// The size of the payload.
@@ -34,7 +34,10 @@ pub enum SubmitError {
 /// determines the exit code of the command line tool.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ClientError {
-    /// None of the addresses answered, and nothing was sent. Check the addresses, or wait.
+    /// None of the addresses answered, and the request was not sent. Check the addresses, or wait.
+    ///
+    /// This error also reports local obstacles, which `reason` names. Examples are an invalid address, a client that
+    /// was closed, and a read at a node that has no replica of the group.
     #[error("cannot reach {addresses}: {reason}")]
     NotReached {
         /// The addresses that were tried, separated by commas.
@@ -46,8 +49,9 @@ pub enum ClientError {
     /// the cluster is waiting for.
     #[error("timed out; nothing was changed")]
     TimedOut,
-    /// The cluster refused the request, and nothing was changed. After `NoSpace`,
-    /// [`full_nodes`](crate::operator::full_nodes) reports which nodes lack disk space or memory.
+    /// The cluster refused the request. [`ClientError::conclusion`] says whether a command may nevertheless have been
+    /// applied. After `NoSpace`, [`full_nodes`](crate::operator::full_nodes) reports which nodes lack disk space or
+    /// memory.
     #[error(fmt = fmt_refused)]
     Refused(Refusal),
     /// No suitable keyspace has this name. The string begins with the name. If the keyspace exists, an explanation
@@ -68,7 +72,8 @@ pub enum ClientError {
     /// The client did not accept the command, and did not send it.
     #[error(transparent)]
     Submit(#[from] SubmitError),
-    /// The answer cannot be decoded, because the client and the server have incompatible versions.
+    /// The answer cannot be decoded or is unexpected, for example because the client and the server have incompatible
+    /// versions.
     #[error("cannot decode the answer: {0}")]
     BadAnswer(String),
 }
@@ -183,16 +188,17 @@ pub enum EventError {
     /// No event arrived in time. Later events may follow.
     #[error("no event came in time")]
     TimedOut,
-    /// The event with this number cannot be decoded, because the client and the server have different versions. Later
-    /// events follow.
+    /// The event with this number cannot be decoded, for example because the client and the server have different
+    /// versions. Later events follow.
     #[error("cannot decode event {0}")]
     Undecodable(u64),
     /// The session has ended for this reason, and no more events follow. Its last events may be missing.
     #[error("no more events: {0}")]
     SessionEnded(Refusal),
-    /// The session is suspended, which means that the group may expire it at any moment. It may then never receive the
-    /// events that are published from now on, and linearizable commands may complete without waiting for it. Only an
-    /// `OwnSession` reports this. `Resumed` or `SessionEnded` follows.
+    /// The session is suspended, which means that the group may expire it at any moment. The session may then miss the
+    /// events that are published from now on, and linearizable commands may complete without waiting for it.
+    ///
+    /// Only an `OwnSession` reports this. `Resumed` or `SessionEnded` follows.
     #[error("the session is suspended, and may miss events")]
     Suspended,
     /// The session is no longer suspended, and its events continue where they stopped.
@@ -222,7 +228,8 @@ pub enum TokenError {
     /// exists.
     #[error("the token belongs to group {0}, which was deleted")]
     Deleted(GroupId),
-    /// The cluster has no such group, and this client cannot determine whether the group ever existed.
+    /// The cluster has no such group, and none of the token's other groups still exists. This client cannot determine
+    /// whether the group ever existed.
     #[error("the token belongs to group {0}, which was deleted or never existed")]
     NoGroup(GroupId),
     /// This group has not reached the log index that the token names.

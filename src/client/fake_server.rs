@@ -43,9 +43,10 @@ pub(crate) enum Behavior {
     IgnoresCalls,
     /// The server behaves as with `IgnoresCalls`, and also ignores requests for the cluster map.
     IgnoresCallsAndMaps,
-    /// The server refuses each command with `SessionExpired`.
+    /// The server refuses each command with `SessionExpired`, and does not answer queries.
     ExpiresSessions,
-    /// The server refuses commands with `NoSpace`, but accepts the commands that only skip a sequence number.
+    /// The server refuses commands with `NoSpace`, and does not answer queries. It still accepts a *skip*, the no-op
+    /// that a client sends in place of a refused command.
     Full,
     /// The server acts as a node of another cluster: it closes all connections and refuses new handshakes.
     OtherCluster,
@@ -68,7 +69,7 @@ pub(crate) struct ServerState {
     pub(crate) kept_alive: u64,
     /// Number of sessions opened so far.
     pub(crate) opened: u64,
-    /// Number of sessions that will expire, each when its next command arrives.
+    /// The number of further commands that the server refuses with `SessionExpired`.
     pub(crate) expires: u32,
     /// Number of sessions closed so far.
     pub(crate) closed: u64,
@@ -269,7 +270,8 @@ pub(crate) fn cluster_map(map: &SlotMap) -> ClusterMap {
     cluster
 }
 
-/// Writes the map with the fields that were requested.
+/// Writes the response to a map request. `asked` is the body of that request, which selects the optional fields of the
+/// map.
 pub(crate) fn write_map(
     out: &mut Vec<u8>,
     request: u64,

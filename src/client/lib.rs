@@ -29,16 +29,16 @@
 //!   for as long as its session is open.
 //! * **In order.** The commands of one session are applied in the order in which the client accepts them for sending.
 //!   There is no order between groups.
-//! * **A deadline for every call.** The timeout is five seconds, unless `within` sets another. A timeout ends the wait,
-//!   but does not cancel the command.
+//! * **A deadline for every command and query.** The timeout is five seconds, unless `within` sets another. A timeout
+//!   ends the wait, but does not cancel a command that was already sent.
 //! * **Errors that say what happened.** [`ClientError::conclusion`] says whether a command was refused, was not
 //!   applied, or may have been applied. [`Fate`] describes the outcome in more detail.
-//! * **Backpressure instead of overload errors.** When there are too many concurrent calls, they wait for their turn
-//!   instead of failing.
+//! * **Backpressure instead of overload errors.** When there are too many concurrent calls, [`Session::call`] and
+//!   [`Session::ask`] wait for their turn instead of failing.
 //!
 //! # Where to look
 //!
-//! The links lead to the client for Tokio. [`sync`] has the same types and calls under the same names.
+//! The links lead to the client for Tokio. [`sync`] has the corresponding types and calls under the same names.
 //!
 //! | to | see |
 //! | --- | --- |

@@ -1,9 +1,11 @@
 //! Lets a process reach the node on its own host at that node's `listen` address.
 //!
 //! The address by which the cluster knows a node does not always lead to the node from its own host. Debian resolves
-//! the host's name to 127.0.1.1, and many NAT gateways do not forward a public address back inside. A node and its
-//! child processes therefore register one route, which all client connections of the process use instead of resolving
-//! that name. TLS still verifies the certificate against the name.
+//! the host's name to 127.0.1.1, and many NAT gateways do not forward a public address back inside.
+//!
+//! A process can therefore register one *route*: a `host:port` name, and the socket address to use for it. Client
+//! connections of the process then use that address instead of resolving the name. TLS still verifies the certificate
+//! against the name.
 
 use core::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};

@@ -1,8 +1,8 @@
 //! The states and errors of a lock, and the function that derives a lock's state from its session.
 //!
 //! A lock is freed when the session of its holder expires, and a holder that is cut off from the cluster cannot be
-//! notified of that. The holder therefore uses its own clock, and counts the session timeout from when it sent the last
-//! renewal that the group has confirmed.
+//! notified of that. The holder therefore uses its own clock. It renews the session periodically, and counts the
+//! session timeout from when it sent the last renewal that the group has confirmed.
 
 use crate::calls::status::SessionFacts;
 use crate::clock::{nanoseconds, reliable_until_ns};

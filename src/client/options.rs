@@ -45,7 +45,7 @@ pub struct Options {
     /// The number of connections to each shard (one core of a node). Sessions are spread over these connections.
     pub connections_per_shard: u16,
     /// The response timeout of connections. The client abandons a connection when a request on it gets no answer for
-    /// this long. It leaves an unresponsive leader sooner if the group elects a new leader.
+    /// this long. The client abandons an unresponsive leader sooner if the group elects a new leader.
     pub silence_ns: u64,
     /// The delay before the first retry.
     pub retry_ns_min: u64,

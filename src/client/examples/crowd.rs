@@ -24,8 +24,10 @@ const RUN_NS_MAX: u64 = 120 * SECOND_NS;
 
 struct Crowd {
     driver: Driver,
+    /// The time at which the program gives up.
     end_ns: u64,
     sessions: Vec<SessionKey>,
+    /// The number of commands that were applied. Within `open`, it counts the opened sessions instead.
     answers: u64,
     events: u64,
 }
@@ -64,6 +66,7 @@ impl Crowd {
         })
     }
 
+    /// Does I/O for up to 10 ms, and counts the answers and events that have arrived.
     fn turn(&mut self) -> Result<()> {
         self.driver.turn(now_ns() + SECOND_NS / 100)?;
         while let Some(completion) = self.driver.protocol.next_completion() {
@@ -97,9 +100,10 @@ impl Crowd {
     }
 }
 
-/// Runs the load `puts` or `events`, and returns its rate per second. Each session writes an even key `k`, and watches
-/// the key `k + beside`. So puts cause events only if `beside` is 0, but the map searches equally many watches in both
-/// loads.
+/// Runs the load `puts` or `events`, and returns the number of puts or events per second.
+///
+/// Each session writes an even key `k`, and watches the key `k + beside`. With `beside` 0, each put causes an event.
+/// With `beside` 1, no put causes an event, but the map still has the same number of watches to search.
 fn puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
     let mut crowd = Crowd::open(group, 64)?;
     for at in 0..64_usize {

@@ -47,9 +47,11 @@ public_calls!(
             self.fate_with(command, || ExtraAnswer::Nothing).await
         }
 
-        /// Runs a command at the consistency level `Linearizable`, which also waits until the sessions have received
-        /// the events that the command published. It waits up to five seconds for a slow session, so give this handle a
-        /// longer timeout than that. `Delivered::is_received_by_all` says whether that wait was successful.
+        /// Runs a command at the consistency level `Linearizable`: the call also waits until the command's events have
+        /// reached the sessions to which they were published.
+        ///
+        /// The group waits up to five seconds for a slow session, so give this handle a longer timeout than that.
+        /// `Delivered::is_received_by_all` says whether all those sessions received the events.
         ///
         /// # Errors
         /// Fails in the same cases as [`Self::call`].
@@ -77,8 +79,9 @@ public_calls!(
         /// `Machine::TAKES_LOOSE_COMMANDS`.
         ///
         /// # Errors
-        /// Returns `OutcomeUnknown` if the command was not answered in time. If the cluster refused the command,
-        /// returns the refusal of the last attempt to send it.
+        /// Returns `OutcomeUnknown` if the command was not answered in time, or if the state machine has stopped.
+        /// Returns `NoOutput` if the output is too large. If the cluster refused the command for good, returns the
+        /// refusal of the last attempt to send it.
         pub async fn call_loose<C: Command<M>>(
             &self,
             command: &C,
@@ -86,8 +89,8 @@ public_calls!(
             loose_output(self.send_loose(C::OPERATION, encoded(command)?).await?)
         }
 
-        /// Runs a command, and returns its output together with a reader of the session's events that follow the
-        /// answer. Readers from [`Self::events`] get all these events too.
+        /// Runs a command, and returns its output together with a reader of events. The reader yields the events that
+        /// the session receives after the command's answer. Readers from [`Self::events`] get these events too.
         ///
         /// # Errors
         /// Fails in the same cases as [`Self::call`].
@@ -172,10 +175,11 @@ public_calls!(
             }
         }
 
-        /// Sends a query without opening a session, and returns its answer. The answer reflects the tokens that were
-        /// passed to `Client::at_least`, and those guarantees of `level` that do not depend on a session. At the levels
-        /// `Causal` and `Sequential`, it may therefore miss this program's own commands, and may be older than the
-        /// previous answer.
+        /// Sends a query without opening a session, and returns its answer.
+        ///
+        /// The answer reflects the tokens that were passed to `Client::at_least`. Those guarantees of `level` that
+        /// depend on a session do not hold. At the levels `Causal` and `Sequential`, the answer may therefore miss this
+        /// program's own commands, and may be older than the previous answer.
         ///
         /// # Errors
         /// Fails in the same cases as [`Self::ask`]. Returns `NotReached` if `Client::read_at` has selected a node that
@@ -236,6 +240,7 @@ public_calls!(
 );
 
 impl<M: Machine> Session<M> {
+    /// Runs a typed command, and decodes its output. `extra` selects what the driver reports besides the output.
     async fn fate_with<C: Command<M>>(
         &self,
         command: &C,

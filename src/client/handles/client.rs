@@ -57,6 +57,7 @@ pub struct Client {
 #[derive(Debug, Default)]
 struct Shared {
     sessions: Sessions,
+    /// The identity of each group, cached for creating and checking tokens.
     stamps: StampCache,
 }
 
@@ -225,10 +226,10 @@ impl Client {
     /// Returns a handle to the same client that reads at the chosen replica, **except in shared sessions that are
     /// already open**.
     ///
-    /// A session gets its answers to queries and its events from one replica, and all handles of a client share one
-    /// session in each group. The handle that opens the session, even for a command, therefore decides which replica
-    /// serves [`Session::ask`] and [`Session::events`] for all handles. To choose for the whole client, call this right
-    /// after `connect`, and keep only the returned handle.
+    /// All handles of a client share one session in each group, and that session gets its query answers and its events
+    /// from one replica. The handle that opens the session chooses that replica, even if it opens the session for a
+    /// command. Its choice then applies to [`Session::ask`] and [`Session::events`] of all handles. To choose for the
+    /// whole client, call this right after `connect`, and keep only the returned handle.
     ///
     /// [`Session::read`], new sessions from [`Session::open`] and new watches always use the choice of their handle.
     #[must_use]
@@ -244,8 +245,9 @@ impl Client {
         self.with(|strategy| strategy.staleness_max = Some(age))
     }
 
-    /// Returns a handle to the same client with another renewal rate. The rate applies to the sessions that
-    /// [`Session::open`] opens through the new handle.
+    /// Returns a handle to the same client that renews sessions at another rate. A renewal is a request by which the
+    /// client learns that its session has not expired. The rate applies to the sessions that [`Session::open`] opens
+    /// through the new handle.
     #[must_use]
     pub fn renewing(&self, renewal: Renewal) -> Self {
         self.with(|strategy| strategy.renewal = Some(renewal))

@@ -1,5 +1,5 @@
-//! Implements `GroupAccess`, the calls with which a watch of a `map` follows one group. Both the blocking and the Tokio
-//! client compile this file.
+//! Implements the trait `GroupAccess`. A watch of the state machine `map` makes its calls to a Raft group through this
+//! trait, so that the same watch code serves the blocking and the Tokio client. Both clients compile this file.
 
 use super::own_session::OwnSession;
 use super::session::Session;

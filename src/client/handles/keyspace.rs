@@ -1,7 +1,9 @@
 //! Defines `Keyspace`, which routes each key to the Raft group that holds it.
 //!
-//! The modules `sync` and `asynchronous` both compile the files of this folder, each with its own `waits` and
-//! `sending`. Users therefore see two plain types instead of one generic type, whose methods rustdoc would not show.
+//! The files of this folder are compiled twice: by the module `sync` for the blocking client, and by `asynchronous` for
+//! the Tokio client. Users therefore see two plain types instead of one generic type, whose methods rustdoc would not
+//! show. Each of the two modules supplies its own submodules `waits` and `sending`.
+//!
 //! Each call is written once, as an `async fn` inside `public_calls!`. For `sync`, that macro turns it into a blocking
 //! function.
 
@@ -40,6 +42,7 @@ use std::time::Duration;
 /// ```
 pub struct Keyspace<M> {
     pub(super) client: Client,
+    /// The assignment of keys to groups.
     pub(super) slots: Arc<Slots>,
     machine: PhantomData<fn() -> M>,
 }
@@ -70,7 +73,8 @@ impl<M: Machine> Keyspace<M> {
         }
     }
 
-    /// Returns the shared session of the group that holds `key`. All clients route a key to the same group.
+    /// Returns the session of the group that holds `key`. All handles of this client share that session. All clients
+    /// route a key to the same group.
     #[must_use]
     pub fn of(&self, key: impl AsRef<[u8]>) -> Session<M> {
         let group = self.slots.group_of(key.as_ref());
@@ -104,8 +108,8 @@ impl<M: Machine> Keyspace<M> {
 }
 
 impl Keyspace<Kv> {
-    /// Returns the shared session of the store's group. Fails if the keyspace has several groups, because revisions and
-    /// leases are valid only within one group.
+    /// Returns the shared session of the only group of this `kv` keyspace. Fails if the keyspace has several groups,
+    /// because the revisions and leases of `kv` are valid only within one group.
     pub(super) fn store(&self) -> Result<Session<Kv>, ClientError> {
         self.only("with the machine kv")
     }

@@ -34,6 +34,7 @@ use margay_wire::client::QueryLevel;
 
 /// Fetches the changes for one `KvWatcher`.
 pub(super) struct KvWatchTask {
+    /// A handle to the store's group, through which the follower opens its own sessions.
     shared: Session<Kv>,
     /// The watched keys. They are stored encoded, because `Keys` only borrows its bytes.
     keys: Vec<u8>,
@@ -52,7 +53,8 @@ struct Listener {
 }
 
 impl KvWatchTask {
-    /// Subscribes to the store's events, checks `start`, and spawns the follower. Returns the receiver of its updates.
+    /// Subscribes to the store's events, validates `start`, and spawns the follower. Returns the receiver of the
+    /// follower's updates.
     pub(super) async fn begin(
         shared: Session<Kv>,
         keys: Keys<'_>,
@@ -225,8 +227,8 @@ impl Listener {
         }
     }
 
-    /// Sends a query that times out when the session would be suspended, so that the program is notified of the
-    /// interruption in time.
+    /// Sends a query. The query times out when the session would become suspended (unconfirmed for so long that it may
+    /// expire), so that the program learns of the interruption in time.
     async fn ask<Q: Query<Kv> + Copy>(
         &self,
         query: &Q,
@@ -266,6 +268,7 @@ impl Listener {
     }
 }
 
+/// Sends `changes`, which are sorted by revision, as one update for each revision.
 fn send_by_revision(sender: &UpdateSender, changes: Vec<Change>) {
     let mut changes = changes.into_iter().peekable();
     while let Some(revision) = changes.peek().map(|it| it.revision) {

@@ -46,8 +46,8 @@ pub struct KvWatcher {
 public_calls!(
     impl Keyspace<Kv> {
         /// Starts a watch of a key, a prefix or a range, and returns once it is registered. The watch uses a separate
-        /// session, and a background task or thread. On Tokio, the future may be dropped at any point without leaking
-        /// either.
+        /// session, and a background task or thread. On Tokio, dropping the future at any point leaks neither the
+        /// session nor the task.
         ///
         /// # Errors
         /// Returns `Compacted` or `FutureRevision` if the store does not have the revisions that `start` requires.

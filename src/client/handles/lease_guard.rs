@@ -66,6 +66,7 @@ pub struct LeaseGuard {
 /// The state that a guard and its renewer share.
 #[derive(Clone, Debug)]
 struct HeldLease {
+    /// The client's shared session in the store's group. Renewals use a separate session.
     shared: Session<Kv>,
     id: i64,
     validity: WatchCell<LeaseValidity>,
@@ -119,9 +120,9 @@ public_calls!(
         /// guard.
         ///
         /// # Errors
-        /// Returns `Lost` if the lease was already lost. Returns `Call` if the lease was held until now, but the
-        /// revocation was not confirmed within the timeout of the `Keyspace` handle that granted it. In both cases, the
-        /// lease is not renewed again.
+        /// Returns `Lost` if the lease was already lost, or if the store refuses the revocation. Returns `Call` if the
+        /// revocation was not confirmed within the timeout of the `Keyspace` handle that granted the lease. In each
+        /// case, the lease is not renewed again.
         pub async fn release(self) -> Result<(), LeaseError> {
             self.check()?;
             let revoked = self.held.revoke().await?;
@@ -148,8 +149,9 @@ impl LeaseGuard {
         self.held.loss().map_or(Ok(()), Err)
     }
 
-    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the lease, even if a time
-    /// daemon slews a clock. The lease counts as lost from then on. Each confirmed renewal moves this time forward.
+    /// Returns the time from which the lease counts as lost, on the clock of [`crate::clock::now_ns`]. The group cannot
+    /// expire the lease before that time, even if a time daemon slews a clock. Each confirmed renewal moves the time
+    /// forward.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         self.held.validity.value().loss_ns()
@@ -184,7 +186,9 @@ impl HeldLease {
     }
 
     /// Runs the renewer. Renews the lease until it is lost, the guard is dropped or released, or the client is closed.
-    /// Even a lost lease is revoked only once the guard is dropped, because its holder needs time to stop working.
+    ///
+    /// Revokes the lease when the guard is dropped. A lease that counts as lost is not revoked earlier than that,
+    /// because its holder needs time to stop working.
     async fn run(self, mut session: OwnSession<Kv>) {
         let other = |action| (action != RenewerAction::Renew).then_some(action);
         let mut due_ns = self.validity.value().renewal_ns();
@@ -234,8 +238,8 @@ impl HeldLease {
     }
 }
 
-/// Runs a command. If the store denies it because it has users with access rights, repeats it as the store's owner. The
-/// plain command is tried first, because older stores do not know `As`.
+/// Runs a command. A store that has users with access rights may deny the command, which is then repeated as the
+/// store's owner by wrapping it in `As`. The plain command is tried first, because older stores do not know `As`.
 async fn call<C, T>(session: &Session<Kv>, command: C) -> Result<Result<T, Refused>, ClientError>
 where
     C: Command<Kv, Output = Result<T, Refused>>,

@@ -2,8 +2,10 @@
 //! granted lock.
 //!
 //! Each request opens a separate session, which is closed when the request or its guard is dropped. Closing the session
-//! removes the request from the lock's wait queue, or releases the lock. That works even if the client never received
-//! the answer with the request's *fence*, the fencing token that identifies the request.
+//! removes the request from the lock's wait queue, or releases the lock. That works even if the answer to the request
+//! was lost.
+//!
+//! A *fence* is a fencing token: a number that the group assigns to each request.
 
 use super::keyspace::Keyspace;
 use super::own_session::OwnSession;
@@ -34,7 +36,8 @@ pub struct LockRequest {
     events: Option<Events<Outcome>>,
     /// The deadline for the grant.
     until_ns: u64,
-    /// The deadline for the cluster's first answer, which follows from the timeout of the handle.
+    /// The deadline for the group's answer to `Acquire`, which says whether the request is granted or queued. It
+    /// follows from the timeout of the handle.
     answer_ns: u64,
 }
 
@@ -256,8 +259,9 @@ impl LockGuard {
         loss_of(self.state()).map_or(Ok(()), Err)
     }
 
-    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the lock, even if a time
-    /// daemon slews a clock. The lock counts as lost from then on. Each confirmed renewal moves this time forward.
+    /// Returns the time from which the lock counts as lost, on the clock of [`crate::clock::now_ns`]. The group cannot
+    /// expire the lock before that time, even if a time daemon slews a clock. Each confirmed renewal moves the time
+    /// forward.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         reliable_until_ns(self.session.confirmed_ns(), self.session.timeout())
@@ -285,6 +289,8 @@ impl LockGuard {
         }
     }
 
+    /// Returns the state of the lock, and the time at which that state changes unless a renewal is confirmed. The first
+    /// loss is recorded, and schedules the close of the session.
     fn evaluate(&self) -> (LockState, u64) {
         let (state, lasts_ns) = evaluate_lock(self.session.own.status.value(), now_ns());
         match loss_of(state).or(self.loss.get().copied()) {
@@ -298,9 +304,9 @@ impl LockGuard {
 
     /// Arranges for the session of a lost lock to be closed, and returns `loss`.
     ///
-    /// The session may outlast the loss, because a group expires no sessions while it has no leader. It would then keep
-    /// the lock from all other clients until this guard is dropped. The session is closed only after its full timeout,
-    /// which gives the holder as much time to stop as an expiry would.
+    /// A group expires no sessions while it has no leader, so the session may still exist after the lock counts as
+    /// lost. Without the close, other clients could not get the lock until this guard is dropped. The close waits for
+    /// the full session timeout, which gives the holder as much time to stop as an expiry would.
     fn schedule_close(&self, loss: LockLoss) -> LockLoss {
         let timeout_end_ns = self.session.confirmed_ns() + nanoseconds(self.session.timeout());
         let status = &self.session.own.status;

@@ -48,6 +48,7 @@ use std::time::Duration;
 /// ```
 pub struct OwnSession<M> {
     session: Session<M>,
+    /// Holds the status of the session, and keeps the session open while any clone exists.
     pub(super) own: Arc<OwnSessionGuard>,
 }
 
@@ -92,8 +93,9 @@ impl<M: Machine> OwnSession<M> {
         self.own.status.value().id
     }
 
-    /// Returns the recovery number of the session's group, which changes with each forced recovery. Log indexes, and
-    /// values that a state machine derives from them, can be compared only if their recovery numbers are equal.
+    /// Returns the recovery number of the session's group. The number changes whenever an operator recovers the group
+    /// by force, which may lose log entries. Log indexes, and values that a state machine derives from them, can be
+    /// compared only if their recovery numbers are equal.
     #[must_use]
     pub fn recoveries(&self) -> u32 {
         self.own.status.value().recoveries
@@ -106,9 +108,10 @@ impl<M: Machine> OwnSession<M> {
         self.own.status.value().state()
     }
 
-    /// Returns when the client sent the last request that the group has confirmed, as a time of
+    /// Returns when the client sent the last request that the group has confirmed, on the clock of
     /// [`crate::clock::now_ns`]. The group cannot expire the session until [`Self::timeout`] has passed since then. The
-    /// group uses its own clock, so see [`crate::clock::reliable_until_ns`].
+    /// group measures that time with its own clock, so use [`crate::clock::reliable_until_ns`] to allow for the
+    /// difference between the clocks.
     #[must_use]
     pub fn confirmed_ns(&self) -> u64 {
         self.own.status.value().confirmed_ns

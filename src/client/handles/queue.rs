@@ -58,6 +58,7 @@ use std::time::Duration;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Queue {
+    /// The client's shared session in the group that holds the queue.
     pub(super) shared: Session<Queues>,
     pub(super) name: Arc<str>,
 }
@@ -126,8 +127,8 @@ impl Queue {
         Ok(awaitable(self.shared.call(&push)).await??)
     }
 
-    /// Runs a command that ends the leases of the items in `receipts`. Returns `LeaseEnded` if some of these leases had
-    /// already ended.
+    /// Runs a command that ends the leases of the items in `receipts`. A receipt identifies an item and its lease.
+    /// Returns `LeaseEnded` if some of these leases had already ended.
     async fn settle<C>(&self, command: &C, receipts: &[Receipt]) -> Result<(), QueueError>
     where
         C: Command<Queues, Output = Result<Vec<bool>, Refused>>,
@@ -223,8 +224,8 @@ public_calls!(
             self.send_back(receipts.into_iter().collect(), None).await
         }
 
-        /// Changes a lease so that it ends at `lease` from now. `fence` identifies the lease, and comes from
-        /// `Taken::fence`. Returns `false` if the lease has already ended.
+        /// Changes a lease so that it ends when the duration `lease` has passed, counted from now. `fence` identifies
+        /// the lease, and comes from `Taken::fence`. Returns `false` if the lease has already ended.
         ///
         /// # Errors
         /// Fails if the command is refused or not answered in time.
@@ -232,12 +233,13 @@ public_calls!(
             awaitable(self.shared.call(&Extend::new(fence, lease))).await
         }
 
-        /// Returns the key of each item in `taken`, in the same order. Unlike ids, keys never repeat, so a worker can
-        /// use them to remember which items it has processed.
+        /// Returns the unique key of each item in `taken`, in the same order. An item's id may be reused, for example
+        /// after a restore, but its key is not. A worker can therefore use keys to remember which items it has
+        /// processed.
         ///
         /// # Errors
-        /// Returns `LeaseEnded` with the items whose leases have ended. Returns `Call` if the request fails, which it
-        /// does with `BadOperation` until version 2 of the state machine is in force.
+        /// Returns `LeaseEnded` with the items whose leases have ended. Returns `Call` if the request fails. While the
+        /// group runs version 1 of the state machine, the request fails with `BadOperation`.
         pub async fn keys(&self, taken: &Taken) -> Result<Vec<ItemKey>, QueueError> {
             let query = Identify::new(taken.receipts());
             let answer = awaitable(self.shared.read(&query, QueryLevel::Linearizable)).await?;

@@ -15,12 +15,12 @@ use std::time::Duration;
 /// A handle to the client's shared session in one Raft group, whose state machine is `M`. All clones, and all handles
 /// of the same client, use the same session.
 ///
-/// The session's commands are applied in the order in which the client accepts them for sending. Each is applied
-/// exactly once, even when connections break and leaders change.
+/// The session's commands are applied in the order in which the client accepts them for sending. The client resends
+/// them when connections break and leaders change, but no command is applied twice.
 ///
-/// The first call opens the session. It expires if the group hears nothing from the client for longer than the session
-/// timeout. The next call then silently opens a new session, without the locks and watches of the old one. If that
-/// matters, use [`Self::open`] to get a session that reports its end.
+/// The first call opens the session. The session expires if the group hears nothing from the client for longer than the
+/// session timeout. The next call then silently opens a new session, without the locks and watches of the old one. If
+/// that matters, use [`Self::open`] to get a session that reports its end.
 ///
 /// # Examples
 ///

@@ -28,9 +28,11 @@ use std::time::Duration;
 /// A consumer that takes items from a queue, in a separate session. Dropping the taker ends the leases of its items.
 pub struct Taker {
     queue: Queue,
+    /// Whether this taker takes dead items instead of waiting items.
     dead: bool,
     /// The taker's session. The first request opens it, and a later request reopens it if it has ended.
     session: Option<OwnSession<Queues>>,
+    /// When the last `Take` request was made.
     asked_ns: u64,
     /// The request in flight. It is stored here so that it survives when the caller drops its future. The mutex is
     /// never locked, and only makes `Taker` implement `Sync`.
@@ -39,7 +41,7 @@ pub struct Taker {
 
 type Attempt = Pin<Box<dyn Future<Output = AttemptResult> + Send>>;
 
-/// The result of one `Take` request, with the session and the time at which it was made.
+/// The result of one `Take` request.
 struct AttemptResult {
     session: Option<OwnSession<Queues>>,
     asked_ns: u64,
@@ -156,17 +158,19 @@ impl Taker {
         }
     }
 
-    /// Returns the time of [`crate::clock::now_ns`] at which the last take was requested. Its lease cannot have started
-    /// earlier. The group measures the lease with its own clock, so use [`crate::clock::reliable_until_ns`] to compute
-    /// its end.
+    /// Returns when the last take was requested, on the clock of [`crate::clock::now_ns`]. The lease of that take
+    /// cannot have started earlier. The group measures the lease with its own clock, so use
+    /// [`crate::clock::reliable_until_ns`] to compute when the lease may end.
     #[must_use]
     pub const fn asked_ns(&self) -> u64 {
         self.asked_ns
     }
 
-    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the taker's session, even if a
-    /// time daemon slews a clock. Each confirmed renewal moves this time forward. When the session ends, the leases of
-    /// its items end too, however long they are. Returns 0 if the taker has no session.
+    /// Returns a time before which the group cannot expire the taker's session, even if a time daemon slews a clock.
+    /// The time is on the clock of [`crate::clock::now_ns`], and each confirmed renewal moves it forward. Returns 0 if
+    /// the taker has no session.
+    ///
+    /// When the session ends, the leases of the taker's items end too, however long they are.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         let session = self.session.as_ref();
@@ -211,6 +215,7 @@ impl Taker {
         }
     }
 
+    /// Returns a future that sends one `Take`. `waits` asks the group to send an event when an item becomes ready.
     fn request(
         &self,
         count: u32,
@@ -233,6 +238,8 @@ impl Taker {
     }
 }
 
+/// Sends `take`, and returns the taken items and a reader of the later events. Opens a session first if there is none
+/// or it has ended.
 async fn ask(
     queue: &Queue,
     session: &mut Option<OwnSession<Queues>>,

@@ -61,8 +61,8 @@ impl FromStr for Endpoint {
 /// Parses an IPv6 address without brackets that is followed by a port. Returns `None` if the whole text is also a valid
 /// IPv6 address, because the last part is then ambiguous.
 ///
-/// The exception is a text such as `::1:7400`, which means port 7400 of `::1`. Read as a whole, it would be an address
-/// that begins with twelve zero bytes, and no node has such an address except `::1` itself.
+/// The exception is a text that, read as a whole, is an address beginning with twelve zero bytes. Nodes do not have
+/// such addresses, apart from `::1`. So `::1:7400` is read as port 7400 of `::1`.
 fn bare_ipv6(text: &str) -> Option<Endpoint> {
     let is_address = |whole: Ipv6Addr| whole.segments()[..6] != [0; 6];
     if text.parse().is_ok_and(is_address) {

@@ -17,7 +17,7 @@ const UNITS: [(&[&str], u64); 8] = [
 const SECOND_NS: u64 = 1_000_000_000;
 const DAY_NS: u64 = 24 * 3_600 * SECOND_NS;
 
-/// The longest accepted duration, in days. No program needs a longer duration, and every clock can count this far.
+/// The longest accepted duration, in days: about a hundred years.
 const DAYS_MAX: u64 = 36_500;
 
 /// The error message for an invalid duration.
@@ -55,8 +55,8 @@ pub fn time(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_nanos(sum_ns))
 }
 
-/// Returns the length of a unit in nanoseconds. Upper case is accepted, as in `S` and `Sec`, except for `M`, which some
-/// people use for months.
+/// Returns the length of a unit in nanoseconds. Case is ignored, except that `M` is rejected, because some people use
+/// it for months.
 fn unit_ns(unit: &str) -> Option<u64> {
     let mut units = UNITS.iter();
     let is_meant = |name: &&str| name.eq_ignore_ascii_case(unit) && unit != "M";

@@ -25,7 +25,7 @@ pub enum LeaseLoss {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LeaseError {
-    /// The store is full, or the time to live is too long.
+    /// The store refused the lease, for example because the store is full or the time to live is too long.
     #[error(transparent)]
     Refused(#[from] Refused),
     /// The lease was lost.
@@ -54,8 +54,8 @@ impl LeaseValidity {
         }
     }
 
-    /// Returns when the next renewal is due, which is after a fifth of the TTL. The lease counts as lost after nine
-    /// tenths, so it survives an outage of seven tenths of its TTL.
+    /// Returns when the next renewal is due, which is a fifth of the TTL after `confirmed_ns`. The lease counts as lost
+    /// after nine tenths of the TTL, so it survives an outage of seven tenths.
     pub(crate) fn renewal_ns(self) -> u64 {
         self.confirmed_ns.saturating_add(nanoseconds(self.ttl) / 5)
     }

@@ -1,5 +1,6 @@
-//! The channel that carries updates from a `KvWatchTask` (the background task or thread of a `kv` watch) to the
-//! program's `KvWatcher`. It also tracks the revision up to which the program has taken the updates.
+//! The channel that carries the updates of a `kv` watch to the program's `KvWatcher`. The sender is the watch's
+//! background task or thread (`KvWatchTask`), called the *follower* here. The channel also tracks the revision up to
+//! which the program has taken the updates.
 //!
 //! The channel needs no size limit. The store keeps the history, so the follower requests the next page of changes only
 //! when the program has emptied the channel.
@@ -26,6 +27,7 @@ struct State {
     /// The last interruption that was queued since the follower caught up. It keeps the retries of a long outage from
     /// reporting the same interruption repeatedly.
     interruption: Option<Interruption>,
+    /// Whether the watch has failed, or either end of the channel was dropped.
     has_ended: bool,
     program_waker: Option<Waker>,
     follower_waker: Option<Waker>,
@@ -39,12 +41,13 @@ pub(crate) struct UpdateReceiver(Arc<Mutex<State>>);
 #[derive(Debug)]
 pub(crate) struct UpdateSender(Arc<Mutex<State>>);
 
-/// Locks the state and ignores poisoning, because no code that can panic runs while the lock is held.
+/// Locks the state, ignoring poisoning.
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl UpdateReceiver {
+    /// Creates the channel of a watch that starts after `revision`.
     pub(crate) fn after(revision: u64) -> (Self, UpdateSender) {
         let state = Arc::new(Mutex::new(State {
             taken: revision,
@@ -79,6 +82,8 @@ impl UpdateReceiver {
         Poll::Ready(Some(item))
     }
 
+    /// Returns whether the follower has caught up in a session that is still open, and the program has taken the notice
+    /// of that.
     pub(crate) fn is_current(&self) -> bool {
         let state = lock(&self.0);
         let is_open = |it: &SessionStatus| it.value().state() == SessionState::Open;

@@ -16,8 +16,8 @@ use std::thread;
 use std::time::Duration;
 use thiserror::Error;
 
-/// The longest wait for endpoints that stay silent. They get a quarter of the timeout, but no more than this. The limit
-/// does not apply while a cluster name is expected and no member of that cluster has answered.
+/// The upper limit for the wait for silent endpoints, which otherwise is a quarter of the remaining time. If a cluster
+/// name is expected and no member of that cluster has answered yet, the wait lasts until the deadline instead.
 const SILENT_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// The longest further wait for silent endpoints, once a majority of the endpoints has answered as members of a
@@ -164,6 +164,7 @@ fn identify_clusters(
 }
 
 impl Sighting {
+    /// Asks the node at `address` which cluster it belongs to.
     fn at(address: String, deadline: Deadline) -> Result<Self, OperatorError> {
         match ask(&address, &NodeInfoRequest, deadline)?.formation {
             Formation::Member { cluster, name, .. } => Ok(Self {

@@ -27,8 +27,8 @@ impl Deadline {
         }
     }
 
-    /// Returns the deadline for the next of `askings` remaining attempts, which gets an equal share of the remaining
-    /// time. This keeps one silent node from using up the time of the other nodes.
+    /// Returns the deadline for the next attempt, if `askings` attempts remain. Each attempt gets an equal share of the
+    /// remaining time, so that one silent node does not use up the time of the other nodes.
     #[must_use]
     pub fn share(&self, askings: usize) -> Self {
         let askings = u32::try_from(askings).unwrap_or(u32::MAX).max(1);

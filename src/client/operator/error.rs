@@ -29,13 +29,13 @@ pub enum OperatorError {
         /// The error of the resolver.
         reason: String,
     },
-    /// Nothing listens at the address, or there is no route to it. Nothing was changed. Start the node, or ask another
-    /// node.
+    /// The connection failed, for example because nothing listens at the address, there is no route to it, or the TLS
+    /// handshake was rejected. Nothing was changed. Start the node, or ask another node.
     #[error("{address}: unreachable: {reason}")]
     NotReached {
         /// The node that was asked.
         address: String,
-        /// The error of the operating system.
+        /// The cause of the failure, usually an error of the operating system.
         reason: String,
     },
     /// The node did not answer in time, and nothing was changed. The request is safe to retry.
@@ -77,7 +77,11 @@ pub enum OperatorError {
         /// The node that was asked.
         address: String,
     },
-    /// The node refused the request. Nothing was changed, unless the refusal says so.
+    /// The node refused the request. [`OperatorError::conclusion`] says whether the request may nevertheless have been
+    /// carried out.
+    ///
+    /// If the node is too old to know the request, the client reports the refusal `BadRequest` without sending the
+    /// request.
     #[error("{address}: refused: {refusal}")]
     Refused {
         /// The node that was asked.

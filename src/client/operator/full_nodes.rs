@@ -10,6 +10,7 @@ use margay_wire::admin::{MapNode, MapRequest, SpaceMark, StatusRequest};
 use std::time::Duration;
 use std::{fmt, thread};
 
+/// The message code with which a node reports that its disk is full, or is predicted to fill up.
 const DISK_CODE: u16 = 212;
 
 /// A node that lacks disk space or memory.

@@ -39,6 +39,7 @@ pub(super) type GreetingResult = (usize, Result<Link, OperatorError>);
 /// One pass over the list, which greets each node at most once and yields the results.
 pub(super) struct Round<'a, 'b> {
     greeter: &'a mut Greeter<'b>,
+    /// The position in the list of the next node to greet.
     next: usize,
     /// Whether a greeting has succeeded in this round. The round then waits only briefly for the other nodes.
     has_answer: bool,
@@ -86,6 +87,7 @@ impl<'a> Greeter<'a> {
         }
     }
 
+    /// Waits for the result of any pending greeting, for at most `timeout`.
     fn take(&mut self, timeout: Duration) -> Option<GreetingResult> {
         let result = self.receiver.recv_timeout(timeout).ok()?;
         self.is_awaited[result.0] = false;

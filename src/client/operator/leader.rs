@@ -10,8 +10,8 @@ use margay_types::GroupId;
 use margay_wire::admin::{Map, MapRequest};
 use std::time::Duration;
 
-/// How often the cluster map is fetched again while no leader answers. The group may have moved to other nodes, or may
-/// have been deleted.
+/// The interval at which the cluster map is fetched again while no leader answers. The group may have moved to other
+/// nodes, or may have been deleted.
 const MAP_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Sends a request to the leader of `group`. Tries the members that `map` lists and then the `endpoints`, and follows a

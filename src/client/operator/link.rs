@@ -31,7 +31,9 @@ pub(super) struct Link {
     /// Whether the last request only reads or may change something. If a change gets no response, its outcome is
     /// unknown.
     effect: Effect,
+    /// The newest cluster version that the node supports, according to its hello.
     newest_rules: Rules,
+    /// Whether frames carry checksums. They do if the connection has no TLS and the node supports them.
     has_checksums: bool,
 }
 
@@ -81,7 +83,7 @@ impl Link {
         &self.address
     }
 
-    /// Returns the newest *rules* (cluster version) that the node supports.
+    /// Returns the newest cluster version that the node supports.
     pub(super) fn newest_rules(&self) -> Rules {
         self.newest_rules
     }

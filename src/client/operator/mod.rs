@@ -59,7 +59,7 @@ pub fn node_info(address: &str, timeout: Duration) -> Result<NodeInfo, OperatorE
     ask(address, &NodeInfoRequest, Deadline::after(timeout))
 }
 
-/// Asks a node to form a new cluster, by sending it the *genesis*: the cluster's name and its first nodes.
+/// Asks a node to form a new cluster. The request contains the cluster's name and its first nodes.
 ///
 /// # Errors
 /// Returns `OutcomeUnknown` if the request was sent but not answered. It is safe to retry.
@@ -123,16 +123,19 @@ pub fn keyspace_list(
 /// Returns the newest version of the state machine `machine` that all nodes have. Use it to create a keyspace for which
 /// the user named no version.
 ///
-/// Returns 1, which leaves the choice to the cluster, if the cluster already has a version of the machine in force, or
-/// if a node does not report its versions of the machine. It also returns 1 under the oldest cluster version.
+/// In these cases it returns 1, which leaves the choice to the cluster:
+///
+/// * The cluster already has a version of the machine in force.
+/// * A node does not answer, or does not report its versions of the machine.
+/// * The cluster runs under the oldest cluster version.
 #[must_use]
 pub fn version_of_all(endpoints: &[String], machine: &str, timeout: Duration) -> u32 {
     let versions_timeout = timeout.min(VERSIONS_TIMEOUT_MIN).max(timeout / 4);
     try_version_of_all(endpoints, machine, Deadline::after(versions_timeout)).unwrap_or(1)
 }
 
-/// The least time that the nodes get to report their versions, unless the whole timeout is shorter. They get a quarter
-/// of the timeout if that is more.
+/// The nodes get a quarter of the caller's timeout to report their versions, but at least this time. They never get
+/// more than the whole timeout.
 const VERSIONS_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// Returns the same version as [`version_of_all`], but fails instead of returning 1 if a node does not answer, so that

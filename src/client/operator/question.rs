@@ -1,7 +1,8 @@
-//! Lists the admin requests, and says for each whether it changes anything and which servers understand it.
+//! Lists the admin requests, and states two facts for each:
 //!
-//! The client needs the first fact to report a lost response correctly: a read has changed nothing, but the outcome of
-//! a change is unknown. The second fact is given as *rules*, Margay's term for the cluster version.
+//! * Whether it changes anything. The client needs this to report a lost response correctly: a read has changed
+//!   nothing, but the outcome of a change is unknown.
+//! * The first *rules* (Margay's term for the cluster version) whose servers understand it.
 
 use margay_types::{Ballot, Rules};
 use margay_wire::admin::access::{AccessChange, AccessListRequest, CallersRequest};
@@ -31,7 +32,7 @@ use margay_wire::admin::{SessionExpire, SessionListRequest};
 /// Whether an admin request changes the cluster. If such a request gets no response, its outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The request only reads.
+    /// The request only reads, or at most creates a reservation that expires by itself.
     Reads,
     /// The request changes something, in a way that is safe to retry.
     Changes,

@@ -151,6 +151,7 @@ impl FailedAttempts {
         }
     }
 
+    /// Returns the error to report: the first failure that left the outcome unknown, or else `last`.
     pub(super) fn conclude(self, last: OperatorError) -> OperatorError {
         self.unknown.unwrap_or(last)
     }
@@ -196,9 +197,10 @@ fn as_unknown_outcome(error: OperatorError) -> OperatorError {
     error
 }
 
-/// Sends the request on `link`, and then to the leader if the node's refusal names one. If the second attempt fails
-/// with a less informative error, the first refusal is returned. For example, an unreachable leader will soon be
-/// replaced, so the caller should retry.
+/// Sends the request on `link`. If the node refuses and names the leader, sends the request to that leader.
+///
+/// If the attempt at the leader fails with a less informative error, returns the first refusal. For example, an
+/// unreachable leader will soon be replaced, and the first refusal makes the caller retry.
 fn ask_on<Q: Question>(
     mut link: Link,
     question: &Q,

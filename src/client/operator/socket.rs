@@ -15,6 +15,7 @@ const RECORD_BYTES: usize = 16 << 10;
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,
+    /// The TLS state. `None` if the connection is not encrypted.
     channel: Option<Channel>,
     /// The decrypted bytes that have not been read yet.
     plain: VecDeque<u8>,

@@ -36,8 +36,8 @@ use margay_types::SequenceNumber;
 use margay_wire::client::{self, Answer, Attachment, Response, ResponseHead};
 use margay_wire::{Code, Refusal, WireError};
 
-/// How often a session resends immediately, without making progress, when the leader expects another sequence number.
-/// Further resends are delayed.
+/// The number of times in a row that a session resends immediately when the leader expects another sequence number.
+/// Further resends are delayed until the session has made progress.
 const REPEATS_AT_ONCE: u32 = 3;
 
 /// The delay before a session rebinds after it has reached a deposed leader. A deposed leader learns of its successor
@@ -89,6 +89,7 @@ impl Protocol {
             .key(number.slot, number.generation, GENERATION_MASK)
     }
 
+    /// Records that the leader answered this command before all sessions had received the command's events.
     fn note_unreceived(&mut self, number: RequestNumber) {
         let command = self.session_of(number).and_then(|key| {
             let sequencer = &self.sessions.get(key)?.sequencer;
@@ -198,8 +199,8 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        // Keep `StoppedMachine` as the reported obstacle. It explains more than a later "not the leader" from another
-        // node.
+        // `obstacle` is the refusal that is reported as the reason for the delay. Keep `StoppedMachine` there, because
+        // it explains more than a later "not the leader" from another node.
         let is_stopped = session.obstacle == Some(Refusal::StoppedMachine);
         if !is_stopped || refusal.leader_hint().is_none() {
             session.obstacle = Some(refusal);
@@ -271,6 +272,8 @@ impl Protocol {
         }
     }
 
+    /// Gives up a command with `refusal`, and sends a skip under its sequence number. The session of an idempotency key
+    /// is left instead.
     pub(super) fn skip(&mut self, key: SessionKey, sequence: SequenceNumber, refusal: Refusal) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -452,6 +455,7 @@ impl Protocol {
         Ok(())
     }
 
+    /// Returns the session that has the number `attachment` on this connection.
     pub(super) fn session_at(
         &self,
         connection: ConnectionId,

@@ -1,9 +1,14 @@
 //! Binds sessions to the leader of their group, sends their commands, and ends them.
 //!
 //! A session outlives its connections, but it can send commands only while it is *bound* to a connection to the leader.
-//! To bind, the session finds the leader in the *map* (the client's copy of the cluster's nodes and groups), waits for
-//! the *link* (the reusable state of a connection) to the leader's shard, and sends an open or attach request. It binds
-//! again when the leader changes or the connection breaks, and then resends all unanswered commands.
+//! To bind, a session takes three steps:
+//!
+//! * It finds the leader in the *map*, the client's copy of the cluster's nodes and groups.
+//! * It waits until the *link* to the leader's shard is connected. A link is the state that the client reuses for each
+//!   connection to one destination.
+//! * It sends a request that opens the session, or attaches the open session to this connection.
+//!
+//! The session binds again when the leader changes or the connection breaks, and then resends all unanswered commands.
 //!
 //! Each bind request and each resend begins a new *epoch* of the session. Requests carry the epoch, so that stale
 //! responses can be ignored.
@@ -25,9 +30,8 @@ use margay_wire::client::{Attach, Attached, Close, Command};
 /// delay.
 const REDIRECTS_AT_ONCE: u32 = 2;
 
-/// A binding or a connection that has lasted this long counts as a success, so its backoff is reset when it fails. If
-/// every connection counted as a success, a connection that breaks on first use would be retried without growing
-/// delays.
+/// A binding or a connection that has lasted this long counts as a success, so its backoff is reset when it fails.
+/// Without this minimum, a connection that breaks on first use would be retried without growing delays.
 pub(super) const STABLE_AFTER_NS: u64 = 1_000_000_000;
 
 /// The shortest interval between keep-alives, however short the configured timeouts are.
@@ -139,8 +143,8 @@ impl Protocol {
         let due_ns = self.now_ns + delay_ns;
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));
-        // If no leader is found for a long time, the map may be outdated: the leader may be a new member that has
-        // replaced a node which still answers this client.
+        // If no leader is found for a long time, the map may be outdated. The leader may be a new member that the map
+        // lacks, while the node that it replaced still answers this client.
         if session.redirects > REDIRECTS_AT_ONCE && session.redirects.is_power_of_two() {
             self.want_map();
         }
@@ -197,7 +201,7 @@ impl Protocol {
         self.has_link(node, group, |link| link.is_failing(self.now_ns))
     }
 
-    /// Returns whether a link to the group's shard on this node has failed, and has no ready connection since.
+    /// Returns whether a link to the group's shard on this node has recently failed, and is not ready.
     pub(super) fn has_failed(&self, node: NodeId, group: GroupId) -> bool {
         self.has_link(node, group, |link| {
             !link.is_ready() && link.backoff.failures() > 0

@@ -31,8 +31,11 @@ pub(super) const CHECK_NS: u64 = 1_000_000_000;
 /// The age at which the map is requested again.
 const MAP_AGE_NS_MAX: u64 = 30_000_000_000;
 
-/// The age at which a doubtful map is requested again. That is the case while the client is connected to fewer than
-/// `CONTACTS_MIN` nodes, while group 0 has not confirmed the map, and when a session finds no replica to read from.
+/// The age at which the map is requested again if it may be outdated. This applies in three cases:
+///
+/// * The client is connected to fewer than `CONTACTS_MIN` nodes.
+/// * Group 0 has not confirmed the map.
+/// * A session finds no replica to read from.
 const DOUBTED_MAP_AGE_NS_MAX: u64 = 3_000_000_000;
 
 impl Protocol {
@@ -61,12 +64,15 @@ impl Protocol {
         }
     }
 
-    /// Detects that the addresses which the user gave now belong to another cluster, or to no cluster.
+    /// Detects that the addresses which the user gave no longer lead to the client's cluster. They may belong to
+    /// another cluster, or to no cluster.
     ///
-    /// Returns the refusal from the last of these addresses if no connection is ready, and all of them have refused the
-    /// client's hello (the first message of a connection). Returns `None` while an address is silent, because the
-    /// cluster may still be there. If a node of the cluster is known to have left such an address, all nodes of the
-    /// cluster's map must have refused too.
+    /// Returns the refusal from the last of these addresses if all of the following holds:
+    ///
+    /// * No connection is ready.
+    /// * Each address has refused the client. A silent address does not count, because the cluster may still be there.
+    /// * If a node of the cluster is known to have left one of the addresses, all nodes of the cluster's map have
+    ///   refused too.
     #[must_use]
     pub fn stranger(&self) -> Option<Refusal> {
         if self.is_connected() {
@@ -155,8 +161,8 @@ impl Protocol {
         }
     }
 
-    /// Closes the connection of a link, and rebinds the sessions that waited for it. Forgets the link's failures,
-    /// because they concerned another address or another data directory.
+    /// Closes the connection of a link, and makes the sessions that waited for the link look for their leader again.
+    /// Forgets the link's failures, because the node that they concerned has moved, or was replaced or removed.
     fn reset_link(&mut self, number: u32) {
         let generation = self.links[number as usize].generation;
         let connection = ConnectionId {

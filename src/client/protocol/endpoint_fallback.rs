@@ -10,8 +10,7 @@
 //! ```
 //!
 //! The node's own address is tried first, because an endpoint may be a proxy that adds latency. It is harmless if the
-//! endpoint leads to another node next time, because the client's hello (its first message) names the data directory
-//! that must answer.
+//! endpoint leads to another node next time, because the client's first message identifies the node that must answer.
 
 use super::Protocol;
 use crate::protocol::keys::ConnectionId;

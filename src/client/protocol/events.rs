@@ -7,14 +7,17 @@
 //!   events of timers │ the answer to the command │ the command's events │ answers to queries
 //! ```
 //!
-//! Each answer carries the number of the last event that precedes it, and is held until that event is delivered. An
-//! event is held for the commands that were in flight when it arrived, until each of them has completed or is known to
-//! come after the event. The event is nevertheless acknowledged as soon as it arrives. Otherwise a command that waits
-//! for the receipt of its own events would not get its answer.
+//! Two rules establish that order:
 //!
-//! A session receives events either from the leader or from another replica, its *read replica*. A `Listen` frame both
-//! subscribes to events and acknowledges them. It carries a *binding number*, and events are sent through the
-//! subscription with the greatest number.
+//! * Each answer carries the number of the last event that precedes it, and is held until that event is delivered.
+//! * An event is held while a command that was in flight at its arrival may still have to be delivered before it.
+//!
+//! A held event is nevertheless acknowledged as soon as it arrives. Otherwise a command that waits for the receipt of
+//! its own events would not get its answer.
+//!
+//! A session receives events either from the leader or from another replica, its *read replica*. A `Listen` frame
+//! subscribes to events, and also acknowledges those that have arrived. Each subscription has a *binding number*, and
+//! events are sent through the subscription with the greatest number.
 
 use super::Protocol;
 use crate::protocol::completion::{Completion, Outcome};
@@ -45,7 +48,7 @@ enum NextDelivery {
 }
 
 impl Protocol {
-    /// Returns whether a completed command of [`Self::submit_linearizable`] stopped waiting before all sessions had
+    /// Returns `true` if a completed command of [`Self::submit_linearizable`] was answered before all sessions had
     /// received its events. Call this once for each such command, because the call removes the record.
     pub fn take_unreceived(&mut self, key: SessionKey, sequence: SequenceNumber) -> bool {
         self.unreceived.remove(&(key, sequence))
@@ -250,6 +253,7 @@ fn listen_request(
     (listen, number)
 }
 
+/// Returns the kind of item that is next in the order shown in the header, or `None` if nothing can be delivered yet.
 fn next_delivery(session: &Session, stream: StreamState) -> Option<NextDelivery> {
     let (passed, has_ended) = (session.events_passed(), stream == StreamState::Ended);
     let answered = session.sequencer.events_before_oldest();

@@ -6,9 +6,10 @@
 //! The session must give the next client the same answer as this client, so it differs from other sessions:
 //!
 //! * The client never acknowledges the output, so the group keeps it.
-//! * A refused command is not replaced by a no-op (a skip), so number 1 stays free.
+//! * Other sessions replace a refused command by a no-op. This session does not, so number 1 stays free.
 //! * The client does not subscribe to events, and no answer waits for them.
-//! * The attempt number in the open request never changes, because it holds the fingerprint of the command.
+//! * Other sessions count their attempts to open in the field `attempt`. Here that field holds a fingerprint of the
+//!   command, and never changes.
 //! * The client only detaches from the session, and does not end it. The group lets it expire.
 
 use super::Protocol;

@@ -43,6 +43,7 @@ impl Protocol {
         self.link(connection).is_some()
     }
 
+    /// Decrypts received bytes, and handles the frames in them. Closes the connection if TLS fails.
     pub(super) fn on_records(&mut self, connection: ConnectionId, bytes: &[u8]) {
         let mut plain = core::mem::take(&mut self.plain);
         plain.clear();
@@ -78,6 +79,7 @@ impl Protocol {
         }
     }
 
+    /// Returns whether the link may be redialed without TLS, because TLS is optional and the node has sent nothing.
     pub(super) fn may_fall_back(&self, connection: ConnectionId) -> bool {
         let secure = self.link(connection).and_then(|it| it.tls.as_ref());
         secure.is_some_and(|it| it.channel.may_fall_back())

@@ -109,6 +109,7 @@ impl Protocol {
         self.on_records(connection, bytes);
     }
 
+    /// Handles received bytes that need no decryption, or are already decrypted.
     pub(super) fn on_plain(&mut self, connection: ConnectionId, mut bytes: &[u8]) {
         let Some(link) = self.link_mut(connection) else {
             return;
@@ -309,8 +310,8 @@ impl Protocol {
                 AddressKind::Endpoint => AddressKind::NodeAddress,
             };
         }
-        // The node may have left or changed its address, which a new map would show. Requesting the map after every
-        // failure would never end, so it is requested after 1, 2, 4, 8 ... failures.
+        // The node may have left or changed its address, which a new map would show. To limit the requests while a node
+        // stays down, the map is requested only after 1, 2, 4, 8 ... failures.
         let may_have_moved = link.backoff.failures().is_power_of_two();
         let waiting = core::mem::take(&mut link.waiting);
         match target {
@@ -330,6 +331,8 @@ impl Protocol {
         self.on_query_link_lost(connection);
     }
 
+    /// Makes the sessions that used a failed connection look for their leader again, or for another replica to read
+    /// from.
     fn move_sessions_from(&mut self, connection: ConnectionId) {
         for key in self.sessions.keys().collect::<Vec<SessionKey>>() {
             let session = self.sessions.get(key);
@@ -343,7 +346,8 @@ impl Protocol {
         }
     }
 
-    /// Returns whether the protocol version negotiated on this connection is at least `rules`.
+    /// Returns whether the protocol version negotiated on this connection is at least that of the cluster version
+    /// `rules`.
     pub(super) fn supports(&self, connection: ConnectionId, rules: Rules) -> bool {
         let link = self.link(connection);
         link.is_some_and(|link| link.protocol >= rules.number())

@@ -68,7 +68,7 @@ impl Protocol {
         }
     }
 
-    /// Returns whether the search for a map has finished with request `number` or a later request.
+    /// Returns whether the client has accepted a map as the answer to request `number` or to a later request.
     pub(crate) const fn has_map(&self, number: u64) -> bool {
         self.maps.answered >= number
     }
@@ -101,6 +101,7 @@ impl Protocol {
         self.want_map();
     }
 
+    /// Sends the map request if a map is wanted, unless a request is in flight or the client is pausing.
     pub(super) fn ask_map(&mut self) {
         if !self.maps.is_wanted
             || self.maps.asked.is_some()
@@ -108,8 +109,8 @@ impl Protocol {
         {
             return;
         }
-        // The cursor advances after a failed request, so the next request goes to another connection if there is any.
-        // Connections that last gave an unconfirmed map come last. After a failure, more addresses are dialed too.
+        // `endpoint_cursor` advances after a failed request, so the next request goes to another connection if there is
+        // one. Connections whose last map was unconfirmed come last. After a failure, more addresses are dialed too.
         let count = self.links.len();
         let in_turn = (0..count).map(|at| at.wrapping_add(self.endpoint_cursor) % count);
         let ready = in_turn.filter_map(|number| self.ready(u32::try_from(number).ok()?));
@@ -140,8 +141,7 @@ impl Protocol {
         self.write(connection, |out| fields.write_request(out, number));
     }
 
-    /// Returns the optional fields of the map that this connection's server supports. If they do not include the slots
-    /// (the assignment of keys to groups), no keyspace is spread over several groups.
+    /// Returns the optional fields of the map that this connection's server supports.
     fn map_fields(&self, connection: ConnectionId) -> MapFields {
         MapFields::of_protocol(self.link(connection).map_or(0, |link| link.protocol))
     }
@@ -220,6 +220,7 @@ impl Protocol {
         self.pause_map();
     }
 
+    /// Handles a node's answer about which cluster it belongs to. Requests the map if that is the expected cluster.
     fn on_formation(&mut self, connection: ConnectionId, formation: Formation) {
         let expected = self.maps.expected_name.clone().unwrap_or_default();
         match formation {
@@ -238,8 +239,8 @@ impl Protocol {
                 self.timers
                     .insert((self.now_ns + CHECK_NS, Timer::Contacts));
             }
-            // The hello (the first message) of a connection names the client's cluster only once the client has a map.
-            // So an earlier connection may lead to another cluster.
+            // Once the client has a map, it names its cluster in the handshake of each new connection. A connection
+            // that was made earlier had no such check, and may lead to another cluster.
             Some(cluster) if cluster != received.map.cluster => {
                 let refusal = Refusal::OtherCluster;
                 return self.hang_up_refused(connection, Some(refusal), &refusal.to_string());
@@ -281,8 +282,9 @@ impl Protocol {
     /// Asks the other endpoints before the first map is accepted. Called if the node that sent the map lacks a
     /// connection to some other node.
     ///
-    /// A forced recovery may have excluded that node from the cluster without its knowledge, which the map of another
-    /// endpoint would show. So the search continues for up to `CROSS_CHECK_NS` while some endpoint may still answer.
+    /// A forced recovery may have excluded the sender from the cluster without its knowledge, which the map of another
+    /// endpoint would show. So the client keeps asking for up to `CROSS_CHECK_NS`, while some endpoint may still
+    /// answer.
     fn cross_check(&mut self) {
         let until_ns = *self
             .maps

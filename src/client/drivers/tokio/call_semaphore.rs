@@ -13,8 +13,8 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// The number of bytes that one permit covers. A command needs its size divided by this, rounded up, and at least one
-/// permit. So one semaphore enforces both the limit in bytes and the limit in commands.
+/// The number of bytes that one permit covers. A command takes one permit for each started block of this size, and at
+/// least one permit. So one semaphore limits both the number of commands and their total size.
 const PERMIT_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
 
 /// A semaphore for calls. Clones share the same permits.

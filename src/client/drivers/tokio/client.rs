@@ -44,10 +44,10 @@ pub struct Client {
     ended: Arc<ClientError>,
     options: Options,
     timeout_ns: u64,
-    /// The options for the sessions and queries of this handle. Its `renewal` applies only to sessions opened with
-    /// `open_own`.
+    /// The options for the sessions and queries of this handle. The option `renewal` applies only to sessions opened
+    /// with `open_own`.
     strategy: Strategy,
-    /// Limits concurrent queries, and commands without a session.
+    /// Limits the number of concurrent queries and of commands that are sent without a session.
     query_permits: CallSemaphore,
     /// Limits the number of sessions. Each session reserves a slot in the request queue, so there are fewer permits
     /// than the queue has slots.
@@ -90,6 +90,7 @@ impl Client {
         Self::begin(Some(cluster), None, endpoints, options, timeout).await
     }
 
+    /// Spawns the client's task, and waits for the first cluster map. `cluster` is the expected cluster name, if any.
     pub(crate) async fn begin(
         cluster: Option<&str>,
         tls: Option<&crate::tls::Tls>,
@@ -198,7 +199,8 @@ impl Client {
     ///
     /// # Errors
     /// Returns `QueueFull` if the client has too many sessions or requests, `Refused` if the cluster refuses the
-    /// session, and `TimedOut` if it does not open in time. A session that opens after the timeout is closed.
+    /// session, and `NoGroup` if the cluster map lacks the group. Returns `TimedOut` if the session does not open in
+    /// time. A session that opens after the timeout is closed.
     pub async fn open(&self, group: GroupId) -> Result<Session, ClientError> {
         let permit = self
             .session_permits
@@ -226,6 +228,7 @@ impl Client {
         self.open_with(group, Some(renewal)).await
     }
 
+    /// Waits for free capacity, and then opens a session. The session has a `SessionStatus` if `renewal` is given.
     async fn open_with(
         &self,
         group: GroupId,
@@ -250,6 +253,7 @@ impl Client {
         Ok(Session::new(self.clone(), group, guard))
     }
 
+    /// Builds the request that opens a session. The request that later closes the session will use `queue_slot`.
     fn open_request(
         &self,
         group: GroupId,
@@ -319,7 +323,7 @@ impl Client {
     }
 
     /// Closes each session after its last command, and waits until the client's task has ended. Other handles of this
-    /// client cannot be used afterwards: their calls fail as they would on a closed session.
+    /// client cannot be used afterwards: their calls fail with `NotReached`.
     ///
     /// # Errors
     /// Returns `TimedOut` if the close of a session was not confirmed in time. That session then expires after its
@@ -338,8 +342,8 @@ impl Client {
         receiver.await.unwrap_or(Ok(()))
     }
 
-    /// Returns the cluster map together with the slots, which say which group of `keyspace` holds a key. Fetches a new
-    /// map if the current map lacks the keyspace. Waits if the request queue is full.
+    /// Returns the cluster map together with its *slots*, the assignment of keys to groups. Fetches a new map if the
+    /// current map lacks `keyspace`. Waits if the request queue is full.
     pub(crate) async fn slot_map(&self, keyspace: &str) -> Result<SlotMap, ClientError> {
         let (answer, receiver) = answer_channel();
         let request = Request::Map {
@@ -351,6 +355,7 @@ impl Client {
         receiver.await.unwrap_or_else(|| Err(self.ended()))
     }
 
+    /// Returns the cluster map. Fetches a new map unless `keyspace` is given and the current map contains it.
     async fn map(&self, keyspace: Option<String>) -> Result<SlotMap, ClientError> {
         let deadline_ns = self.deadline_ns();
         self.request(|answer| Request::Map {
@@ -450,6 +455,7 @@ impl Client {
         }
     }
 
+    /// Returns the error for a call that is made after the client's task has ended.
     pub(super) fn ended(&self) -> ClientError {
         ClientError::clone(&self.ended)
     }
@@ -471,6 +477,7 @@ impl Client {
         Duration::from_nanos(self.timeout_ns)
     }
 
+    /// Returns the deadline of a call that starts now.
     pub(crate) fn deadline_ns(&self) -> u64 {
         now_ns().saturating_add(self.timeout_ns)
     }

@@ -32,8 +32,10 @@ pub(super) struct Driver {
     /// A buffer for the requests that a turn takes from the queue. It is empty between turns.
     taken: Vec<Request>,
     sockets: Sockets,
+    /// Tracks the open calls, and hands their results to the callers.
     dispatcher: Dispatcher,
     alarm: Alarm,
+    /// The time that the shutdown may take after the last handle is dropped.
     timeout_ns: u64,
 }
 
@@ -120,9 +122,10 @@ impl Driver {
     }
 }
 
-/// Makes a last attempt to close the sessions, so that their locks are freed before the sessions expire. A program that
-/// exits drops its handles and then its runtime, which drops this task before it can shut down normally. Only the bytes
-/// that the sockets accept immediately are sent.
+/// Makes a last attempt to close the sessions, so that their locks are freed before the sessions expire.
+///
+/// This matters when a program exits: the runtime then drops this task before the task can shut down normally. Only the
+/// bytes that the sockets accept immediately are sent.
 impl Drop for Driver {
     fn drop(&mut self) {
         self.dispatcher.begin_end(&mut self.protocol, 0);

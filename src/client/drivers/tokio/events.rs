@@ -13,8 +13,9 @@ use margay_types::{Index, SessionId};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-/// A [`Stream`] of the events of one session. Each event is delivered once and in order, even when connections break
-/// and leaders change.
+/// A [`Stream`] of the events of one session. Events are delivered in order and without duplicates, even when
+/// connections break and leaders change. If the program reads too slowly, events may be dropped, which
+/// [`EventError::Lost`] reports.
 ///
 /// The stream ends after [`EventError::SessionEnded`]. It does not keep its session or its client alive.
 #[derive(Debug)]

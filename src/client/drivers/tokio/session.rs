@@ -46,6 +46,8 @@ impl Session {
         }
     }
 
+    /// Applies to a session that stands for an idempotency key. Returns whether the key's command had already been
+    /// applied when this client opened the session.
     pub(crate) fn was_used(&self) -> bool {
         self.guard.was_used
     }
@@ -198,6 +200,7 @@ impl Session {
         }
     }
 
+    /// Builds the request for a command, and the call that will receive its outcome. Fails if the command is too large.
     fn command(
         &self,
         deadline_ns: u64,
@@ -295,6 +298,7 @@ impl Session {
 struct CancelOnDrop<'a> {
     session: &'a Session,
     call: Call,
+    /// Whether dropping this guard cancels the command.
     is_open: bool,
 }
 

@@ -35,6 +35,7 @@ const RECEIVE_BYTES: usize = 256 << 10;
 /// The sockets of a protocol's connections.
 pub(super) struct Sockets {
     sockets: BTreeMap<ConnectionId, Socket>,
+    /// Resolves the addresses of the connections that the protocol wants to open.
     dialer: Dialer,
     received: Box<[u8]>,
 }

@@ -1,8 +1,11 @@
-//! Performs the runs of `loadgen tune`, and divides the available time among them.
+//! Performs the benchmark runs of `loadgen tune`, and divides the available time among them.
+//!
+//! A *candidate* is a change of settings that may make the node faster. It is tried in *rounds*, each of which has one
+//! run without the change and one run with it. A final confirmation compares all accepted changes with the starting
+//! settings.
 //!
 //! A new node first fills its spare segments (preallocated log files) with zeros. On a slow disk, that takes much
-//! longer than a run. Runs therefore reuse a data directory if their settings allow it, and the node is only restarted
-//! before each run.
+//! longer than a run. Runs therefore reuse a data directory if their settings allow it, and only restart the node.
 
 use super::candidates::persistent_settings;
 use super::search::{ROUNDS_MIN, RoundRunner, Stage, rounds_for, settings_text};
@@ -24,14 +27,15 @@ use std::time::Duration;
 pub(super) const START: &str = "start";
 pub(super) const CONFIRMATION: &str = "confirmation";
 const TRIALS: &str = "trials";
+/// The folders of the report directory, one for each stage of the search.
 pub(super) const FOLDERS: [&str; 3] = [START, TRIALS, CONFIRMATION];
 
 /// The shortest duration of a run's load, including the warm-up. If time is short, fewer candidates are tried instead
 /// of shortening the runs further.
 const LOAD_MIN: Duration = Duration::from_secs(1);
 
-/// A run is aborted after the usual run time multiplied by this factor, or after the remaining time divided by it,
-/// whichever is longer. One bad candidate thus leaves time for the others.
+/// Limits each run after the first, so that one bad candidate leaves time for the others. The limit is the longer of
+/// two times: the usual run time multiplied by this factor, and the remaining time divided by this factor.
 const OVERRUN_FACTOR: u32 = 6;
 
 pub(super) struct Trials<'a> {
@@ -46,11 +50,12 @@ pub(super) struct Trials<'a> {
     kept: Option<ReusableNode>,
 }
 
-/// The node of the previous run, kept for reuse. `made_with` are the settings that may have affected its data
-/// directory, and `made_in` is how long it took to create.
+/// The node of the previous run, kept for reuse.
 struct ReusableNode {
     testbed: Testbed,
+    /// The settings that may have affected the node's data directory.
     made_with: Vec<Setting>,
+    /// How long it took to create the node.
     made_in: Duration,
 }
 

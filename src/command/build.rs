@@ -64,8 +64,8 @@ fn repository(sources: &Path) -> Option<String> {
     Some(fetched.split_whitespace().last()?.to_owned())
 }
 
-/// Converts a git address or a local path into a URL that Cargo accepts. Removes a password or token from the URL,
-/// because it must not be embedded in the binary.
+/// Converts a git address or a local path into a URL that Cargo accepts. Except for SSH, it removes the part before the
+/// `@`, which may hold a password or token that must not be embedded in the binary.
 fn url(address: &str) -> String {
     let Some((scheme, rest)) = address.split_once("://") else {
         return match address.split_once(':') {

@@ -70,8 +70,8 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>)
     }
 }
 
-/// Starts a thread that exits the process unless the returned sender is dropped within `ERROR_PRINT_TIMEOUT`. A failed
-/// server must exit even if printing blocks because its output is not being read.
+/// Starts a thread that exits the process after `ERROR_PRINT_TIMEOUT`. Dropping the returned sender cancels that. A
+/// failed server must exit even if printing blocks because its output is not being read.
 fn start_exit_watchdog(exit: Exit) -> Sender<()> {
     let (printed, dropped) = channel();
     let wait = move || {

@@ -1,7 +1,7 @@
 //! Checks whether the nodes have enough memory and disk space, before a subcommand creates, moves or restores replicas.
 //!
-//! The state of a replica needs at least its own size both in memory and on disk, and often more. This check uses that
-//! lower bound, so it only rejects what certainly cannot fit. The nodes protect themselves against the other cases.
+//! The check assumes that a replica needs the size of its state in memory, and the same amount on disk. A replica often
+//! needs more, so passing the check does not guarantee that it fits.
 
 use super::named_node::node_name;
 
@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 pub(crate) struct CapacityNeeds(BTreeMap<NodeId, u64>);
 
 impl CapacityNeeds {
-    /// Returns the needs of these replica moves. A node needs the size of a group's state if it joins the group and
-    /// does not have that state yet.
+    /// Returns the capacity that these replica moves need. A node that joins a group needs the size of the group's
+    /// state, unless the node already has that state.
     pub(crate) fn of_moves(usage: &Usage, moves: &[Move]) -> Self {
         let nodes = |it: &Members| -> Vec<NodeId> {
             it.voters.iter().chain(&it.passive).copied().collect()
@@ -37,7 +37,8 @@ impl CapacityNeeds {
         needs
     }
 
-    /// Returns the needs of the members of `groups`, if the state of each group grew to `state_bytes`.
+    /// Returns the additional capacity that the members of `groups` would need if the state of each group grew to
+    /// `state_bytes`.
     pub(crate) fn of_growth(
         usage: &Usage,
         map: &Map,

@@ -1,9 +1,12 @@
 //! Plans a membership change, begins it, and waits for it. This code is shared by the subcommands that change the
 //! members of Raft groups.
 //!
-//! A *change*, such as a rebalancing or the removal of a node, may involve many groups, and is identified by its
-//! `Cause`. The cluster carries it out, directed by the leader of group 0 (the metadata group). The subcommand only
-//! polls the progress, so it can be interrupted at any time and run again.
+//! * An *order* is an operator's request, such as to rebalance the replicas.
+//! * A *change* is the resulting work. It may involve many groups, and is identified by its `Cause`.
+//! * A *move* is the part of a change that concerns one group.
+//!
+//! The cluster carries out a change, directed by the leader of group 0 (the metadata group). The subcommand only polls
+//! the progress, so it can be interrupted at any time and run again.
 
 use super::capacity_needs::CapacityNeeds;
 use super::cluster_choice::with_members;
@@ -27,9 +30,10 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The bounds of the pause between two polls of a change. The pause grows while the change lasts, because each poll
-/// costs the cluster a pass over all groups.
+/// The shortest pause between two polls of a change. The pause grows while the change lasts, because each poll costs
+/// the cluster a pass over all groups.
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The longest pause between two polls of a change.
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Without `--timeout`, a subcommand gives up after this long if the change is stuck or the cluster does not answer.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -151,7 +155,8 @@ pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
 /// Returns whether it is pointless to wait for this change any longer. That is the case if all its remaining groups are
 /// stuck, and one of these holds:
 ///
-/// * The cluster began the change by itself, as background work (`Refill` or `Survey`).
+/// * The cluster began the change by itself, to add missing members (`Refill`) or to ask groups for their members
+///   (`Survey`).
 /// * The change removes a lost node, and no other node can take its replicas.
 fn has_ended(change: &Change) -> bool {
     let is_background = matches!(change.cause, Cause::Refill | Cause::Survey);
@@ -162,14 +167,14 @@ fn has_ended(change: &Change) -> bool {
     change.stuck_count == change.left_count && (is_background || lacks_target_node)
 }
 
-/// Returns whether a leaving node has only group 0 left to leave. Group 0 releases the node as soon as the node holds
-/// no other replica.
+/// Returns whether this change is the departure of a node, and only its last step remains: leaving group 0. That step
+/// waits until the node holds no replica of any other group.
 fn awaits_empty_node(change: &Change) -> bool {
     matches!(change.cause, Cause::Leave(_)) && (change.left_count, change.stuck_count) == (1, 0)
 }
 
-/// Returns the combined progress of `changes`, in thousandths and as text. `count` is the total number of groups, that
-/// is, the highest number of unfinished groups that the caller has seen.
+/// Returns the combined progress of `changes`, in thousandths and as text. `count` is the total number of groups. The
+/// cluster reports only unfinished groups, so the caller passes the highest number that it has seen.
 pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
     let sum = |of: fn(&Change) -> u64| changes.iter().map(of).sum::<u64>();
     let done_count = count.saturating_sub(sum(|it| it.left_count.into()));
@@ -194,8 +199,8 @@ pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
 /// Waits until the changes with these causes have ended, and shows their progress.
 ///
 /// # Errors
-/// Returns `ChangeUnfinished` when `--timeout` has passed. Without `--timeout`, it does so when the changes have been
-/// stuck, or the cluster has not answered, for `STALL_TIMEOUT`.
+/// Returns `ChangeUnfinished` when `--timeout` has passed. Without `--timeout`, returns that error once the changes
+/// have been stuck, or the cluster has been silent, for `STALL_TIMEOUT`.
 pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Result<(), Failure> {
     let deadline = Deadline::after(globals.timeout.unwrap_or(Duration::MAX));
     let (mut progress, mut count, mut last_progress) = (Progress::new(console), 0, Duration::ZERO);

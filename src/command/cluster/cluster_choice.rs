@@ -14,7 +14,8 @@ use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{Formation, KnownNodesRequest, MapNode, NodeInfo};
 use std::time::Duration;
 
-/// How long to wait for the node at a member's address to identify itself. Another node may have taken that address.
+/// How long `with_members` waits for the node at a member's address to identify itself. It asks because another node
+/// may have taken that address.
 const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Asks the endpoints which cluster they belong to, and records in `globals` which of them the subcommand may use. A
@@ -38,7 +39,7 @@ pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result
 }
 
 /// Returns the endpoints whose nodes were given up by a forced recovery. A node counts as given up if another endpoint
-/// has a later history (it knows of further recoveries), and lists the node as gone.
+/// knows of later recoveries than the node does, and lists the node as gone.
 fn given_up_endpoints(endpoints: &[String], timeout: Duration) -> Vec<String> {
     if endpoints.len() < 2 {
         return Vec::new();
@@ -79,8 +80,8 @@ pub(crate) fn require_expected_cluster(
     }
 }
 
-/// Returns a copy of `globals` in which the other members of the cluster are fallbacks for the endpoints. A subcommand
-/// that waits for a membership change needs them, because its endpoints may fail or leave meanwhile.
+/// Returns a copy of `globals` that falls back to the other members of the cluster if no endpoint answers. A subcommand
+/// needs this while it waits for a membership change, because its endpoints may fail or leave meanwhile.
 ///
 /// # Errors
 /// Fails if no endpoint answers.

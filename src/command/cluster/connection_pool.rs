@@ -3,8 +3,8 @@
 use margay_client::operator::{Deadline, Line, OperatorError, Question};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The connections that no thread is using. The number of connections to a node never exceeds the number of threads
-/// that have used that node at the same time.
+/// The connections that no thread is using. A new connection to a node is opened only if this pool has none to that
+/// node.
 static IDLE: Mutex<Vec<Line>> = Mutex::new(Vec::new());
 
 /// Sends a request to one node, on an idle connection if there is one. The request must be safe to repeat, because it

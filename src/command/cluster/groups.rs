@@ -1,13 +1,12 @@
-//! Derives the state of each Raft group from the reports of the nodes, each of which describes only its own replica.
+//! Derives the state of each Raft group from the reports of the nodes. Each node reports only on its own replica.
 //!
-//! ```text
-//!   the leader, else the most up-to-date replica ──> the members, and which of them vote
-//!   each member's own node ────────────────────────> the state of its replica; unknown if it does not answer
-//!   the voters that answer, compared to a quorum ──> the state of the group
-//! ```
+//! * The list of members comes from the leader, or else from the most up-to-date replica.
+//! * The state of each member comes from its own node, and is unknown if that node does not answer.
+//! * The state of the group depends mainly on whether it has a leader, and on how many voters answer.
 //!
-//! A replica counts as the leader only if it reports that role itself, because the followers' view may be outdated. The
-//! exception is a leader that this host cannot reach because no forwarded port leads to it.
+//! A replica counts as the leader only if it reports that role itself, because the followers' view may be outdated.
+//! There is one exception. If this host reaches the cluster through forwarded ports, and none of them leads to the
+//! leader, the followers are believed.
 
 use super::snapshot::ClusterSnapshot;
 use margay_machine::Stopped;
@@ -33,6 +32,7 @@ pub(crate) struct GroupOverview<'a> {
     pub(crate) term: Term,
     /// The highest commit index that any replica reports.
     pub(crate) commit: Index,
+    /// The number of open client sessions.
     pub(crate) sessions: u32,
     /// The members, sorted by node id.
     pub(crate) members: Vec<MemberOverview<'a>>,
@@ -66,7 +66,7 @@ pub(crate) struct MemberOverview<'a> {
     pub(crate) match_index: Option<Index>,
     /// The time since the leader last heard from the member, in milliseconds.
     pub(crate) silent_ms: Option<u64>,
-    /// The number of entries that any replica reports as committed, and that this member has not applied yet.
+    /// The number of committed entries that this member has not applied yet, measured against the group's `commit`.
     pub(crate) lag_entries: Option<u64>,
 }
 
@@ -240,8 +240,8 @@ fn members_by_replica<'a>(
     best.members.iter().map(member).collect()
 }
 
-/// Returns the members according to the cluster map, for a group that no member reports on. They all count as voters,
-/// because new groups have only voters.
+/// Returns the members according to the cluster map. This is the fallback if no member has reported on the group. All
+/// members count as voters, because new groups have only voters.
 fn members_by_map<'a>(group: &MapGroup) -> Vec<MemberOverview<'a>> {
     let member = |node: &NodeId| MemberOverview {
         node: *node,

@@ -7,8 +7,8 @@ use margay_engine::codes::Failure;
 
 /// A handle for sending requests with the endpoints and the timeout of the global options.
 ///
-/// Each call gets the full timeout. Requests that must finish within one timeout together should share one
-/// [`Globals::deadline`] instead of using this type.
+/// Each call gets the full timeout. If several requests must together finish within one timeout, do not use this type,
+/// but pass the same [`Globals::deadline`] to each request.
 pub(crate) struct Cluster<'a>(&'a Globals);
 
 impl<'a> Cluster<'a> {

@@ -21,8 +21,8 @@ pub(super) fn history_at(address: &str, cluster: ClusterId, deadline: Deadline) 
     (known.cluster == cluster).then_some(known.table.revision.history)
 }
 
-/// Compares the history `other` of an endpoint with `own`, the history of the nodes that the subcommand reports on.
-/// Returns `None` if the two are equal.
+/// Compares two histories, and returns `None` if they are equal. `own` is the history of the nodes that the subcommand
+/// reports on, and `other` is the history of the node at `endpoint`.
 pub(super) fn compare_histories(
     own: &History,
     endpoint: &str,

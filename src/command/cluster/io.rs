@@ -14,7 +14,9 @@ use serde::Serialize;
 #[derive(Debug, Serialize)]
 pub(crate) struct IoOverview {
     node: NodeId,
+    /// The name of the I/O driver.
     driver: &'static str,
+    /// How the node accesses its files: `direct` or `buffered`.
     files: &'static str,
     #[serde(flatten)]
     report: IoReport,

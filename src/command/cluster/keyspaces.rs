@@ -1,8 +1,10 @@
 //! Looks up a keyspace by name and connects a client to it, for the subcommands that read or write data.
 //!
 //! A keyspace is a named set of Raft groups that run the same state machine. Its *slots* determine which of these
-//! groups holds a key. The *map* lists the nodes, keyspaces and groups of the cluster. A node's copy of the map may lag
-//! behind group 0 (the metadata group), so the lookups here retry.
+//! groups holds a key.
+//!
+//! Keyspaces are listed in the cluster *map*, which group 0 (the metadata group) maintains. A node's copy of the map
+//! may lag behind, so the lookups here retry.
 
 use super::client_failure::{call_failure, client_failure};
 use super::machine_types::{machine_trouble, with_stop_reason};
@@ -135,7 +137,7 @@ pub(crate) fn retry_lookup<T>(
     deadline: Deadline,
     lookup: impl Fn() -> Result<T, ClientError>,
 ) -> Result<T, Failure> {
-    // The node that the client uses may learn of a new keyspace later than the node that reported the keyspace.
+    // The client may be connected to a node that has not learnt of the new keyspace yet.
     let found = retry(
         deadline,
         PAUSE,

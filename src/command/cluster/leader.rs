@@ -1,5 +1,4 @@
-//! Sends a request to the leader of a Raft group, starting from any endpoint. If the group has no leader, the failure
-//! tells the user what to check.
+//! Sends a request to the leader of a Raft group. If the group has no leader, the failure tells the user what to check.
 
 use super::leader_error::LeaderError;
 use super::named_node::node_names;

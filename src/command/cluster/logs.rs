@@ -1,5 +1,5 @@
-//! Fetches the nodes' reports about their logs, including the log entries that state machines retain as part of their
-//! state.
+//! Fetches each node's `LogsReport`. It says which shards have recently been full, and which state machines retain log
+//! entries as part of their state.
 
 use super::parallel::in_parallel;
 use margay_client::operator::{Deadline, ask};

@@ -1,9 +1,10 @@
 //! Asks the nodes which state machines and machine versions their binaries contain, and chooses the version for the
 //! first keyspace of a machine.
 //!
-//! That version is then *in force*: every later keyspace of the machine gets it too, until an operator raises it. So
-//! the choice must not depend on whether a node happens to be down. The cluster as a whole also has a version in force,
-//! which is called its *rules*.
+//! That version is then *in force*: it is the default for later keyspaces of the machine, until an operator raises it.
+//! So the choice must not exceed what a node that is down may support.
+//!
+//! Apart from the machines' versions, the cluster as a whole has a version in force, which is called its *rules*.
 
 use super::logs::logs_of;
 use super::named_node::node_names;
@@ -15,8 +16,8 @@ use margay_wire::admin::{MachineOffer, Map, MapNode, Upgrade, UpgradeRequest};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The version number that leaves the choice to the cluster. The cluster takes the version in force, or else the oldest
-/// version.
+/// The version number that leaves the choice to the cluster. The cluster takes the version in force. If there is none,
+/// it prefers the oldest version, and falls back to the newest.
 const CHOSEN_BY_CLUSTER: u32 = 1;
 
 /// The minimum time that the nodes get to list their machines, unless the subcommand's whole timeout is shorter.
@@ -45,10 +46,11 @@ impl<'a> MachineOffers<'a> {
     /// Returns the version to request if the operator names none. This is the newest version that all answering nodes
     /// support, or `CHOSEN_BY_CLUSTER` in these cases:
     ///
-    /// * The machine already has a version in force, an answering node lacks the machine, or the cluster still has its
-    ///   first rules.
+    /// * The machine already has a version in force.
+    /// * An answering node lacks the machine.
+    /// * The cluster still runs under `Rules::FIRST`.
     /// * No majority of the nodes answers.
-    /// * A node does not answer while an upgrade is in progress, because that node may still run the old binary.
+    /// * A node does not answer while an upgrade is in progress. That node may still run the old binary.
     pub(crate) fn first_version(&self, machine: &str) -> u32 {
         let is_open = |report: &Upgrade| {
             let is_unused = offer(report, machine).is_some_and(|it| it.in_force.is_none());
@@ -63,8 +65,8 @@ impl<'a> MachineOffers<'a> {
         newest.unwrap_or(CHOSEN_BY_CLUSTER)
     }
 
-    /// Returns a note for the operator about the `version` that a keyspace got by default. There is a note if a newer
-    /// version exists, or if nodes that did not answer may matter.
+    /// Returns a note for the operator about the `version` that a keyspace got by default. The note says that a newer
+    /// version exists, or names the nodes whose versions are unknown because they did not answer.
     pub(crate) fn remark(&self, machine: &str, version: u32) -> Option<String> {
         let silent_nodes = node_names(self.map, self.silent_nodes());
         let is_first = self.first_version(machine) != CHOSEN_BY_CLUSTER;
@@ -83,8 +85,8 @@ impl<'a> MachineOffers<'a> {
         }
     }
 
-    /// Returns whether the rules in force are too old for this machine. That concerns `kv`, and any other machine that
-    /// retains log entries as part of its state, before `Rules::KEEPING`.
+    /// Returns whether the rules in force are too old for this machine. A machine that retains log entries as part of
+    /// its state, as `kv` does, needs `Rules::KEEPING` or later.
     pub(crate) fn needs_newer_rules(&self, machine: &str, endpoints: &[String]) -> bool {
         if self
             .reports

@@ -1,9 +1,9 @@
 //! Fetches and compares the data types of the state machines in the nodes' binaries, and finds out why a machine does
 //! not answer.
 //!
-//! A machine's *shape* is the structure of its types, and its *fingerprint* is the name that stands for that shape. A
-//! shape is *in force* once the cluster allows groups to use it. A *flaw* is a type whose values the encoding cannot
-//! represent.
+//! * A machine's *fingerprint* identifies the structure of its types. The fingerprint is *in force* once the cluster
+//!   allows groups to use these types.
+//! * A *flaw* is a type whose values Margay's encoding cannot represent correctly.
 
 use super::named_node::node_names;
 use super::parallel::in_parallel;
@@ -92,8 +92,11 @@ pub(crate) fn flaws_of(endpoints: &[String], machine: &str) -> Vec<String> {
         .unwrap_or_default()
 }
 
-/// Asks the nodes why the machine of `group` does not answer. Returns the code and text of the first report that the
-/// machine has stopped, that a binary cannot run it, or that a query has panicked.
+/// Asks the nodes why the machine of `group` does not answer. Returns the code and text of the first report of one of
+/// these kinds:
+///
+/// * The machine of this group has stopped, or a node's binary cannot run it.
+/// * A query has panicked. Such a report names no group, so it may concern another machine.
 pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(Code, String)> {
     let snapshot =
         ClusterSnapshot::of_group(endpoints, group, Deadline::after(DIAGNOSIS_TIMEOUT)).ok()?;
@@ -116,8 +119,8 @@ pub(crate) fn with_stop_reason(failure: Failure, trouble: Option<(Code, String)>
     }
 }
 
-/// Returns the replicas that their node's binary cannot run. Each item has the node, the name of the machine, and a
-/// message for the user.
+/// Returns the replicas that cannot run with the binary of their node. Each item has the node, the name of the machine,
+/// and a message for the user.
 pub(crate) fn incompatible_replicas(
     endpoints: &[String],
     map: &Map,

@@ -57,8 +57,7 @@ impl NamedNode {
         self.resolve_or(map, Code::ValueRefused)
     }
 
-    /// Resolves the node like `resolve`, but fails with `code`. This is for a subcommand whose exit code scripts rely
-    /// on.
+    /// Resolves the node like `resolve`, but fails with `code`, which determines the exit code of the subcommand.
     pub(crate) fn resolve_or<'a>(&self, map: &'a Map, code: Code) -> Result<&'a MapNode, Failure> {
         let found = match self {
             Self::Number(node) => map.node(*node),

@@ -1,8 +1,10 @@
 //! Reads and changes the node table, which has a row with the address and the state of each node of the cluster.
 //!
 //! Group 0 (the metadata group) owns the table, and each node stores a copy. The row of a node that has left stays in
-//! the table as a *tombstone*. The table can be changed only under rules 6 or later; the *rules* are the version that
-//! the cluster has put in force.
+//! the table as a *tombstone*.
+//!
+//! The version that a cluster has put in force is called its *rules*. The table can be changed only under rules 6 or
+//! later.
 
 use super::changes;
 use super::named_node::node_at;
@@ -38,7 +40,8 @@ pub(crate) fn fetch_table(
     }
 }
 
-/// Fetches the table from the leader of group 0, by planning an empty change. Returns `None` before rules 6.
+/// Fetches the table from the leader of group 0, by asking for a dry run of an empty change. Returns `None` before
+/// rules 6.
 ///
 /// # Errors
 /// Fails if no leader answers.
@@ -85,11 +88,11 @@ fn is_too_old(error: &OperatorError) -> bool {
     error.refusal() == Some(&Refusal::BadRequest)
 }
 
-/// Repairs the table after a forced recovery, once group 0 has a leader again. Returns the new table, or `None` before
-/// rules 6. The call can safely be repeated.
+/// Repairs the table after an operator has forced group 0 to continue without its quorum. Call this once the group has
+/// a leader again; the call can safely be repeated. Returns the new table, or `None` before rules 6.
 ///
-/// The recovery may have lost recent changes of the table. This function restores the rows and tombstones that the
-/// `survivors` know from before the recovery, and marks the `lost` data directories as given up.
+/// The recovery may have lost recent changes of the table. This function restores the missing rows and tombstones from
+/// the copies of the `survivors`. It also marks the `lost` data directories as given up.
 ///
 /// # Errors
 /// Fails if no leader of group 0 answers, or if the leader refuses the change.

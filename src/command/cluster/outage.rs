@@ -1,15 +1,13 @@
 //! Predicts the effect of taking some nodes away: which Raft groups would lose their quorum, and which might lose
-//! acknowledged writes. `margay health`, and the `node` subcommands `stop-check`, `remove`, `replace` and `move`, all
-//! use this code.
+//! acknowledged writes. This serves `margay health`, and the `node` subcommands `stop-check`, `remove`, `replace` and
+//! `move`.
 //!
-//! * A voter is *intact* if its node answers, and its replica is not damaged and has forgotten no vote or acknowledged
-//!   entry.
+//! * A voter is *intact* if its node answers, and reports no damage to the replica and no forgotten vote or entry.
 //! * A voter is *ready* if it is intact and passes a test that the caller supplies, for example that it is up to date.
-//! * A group stays available if, in each of its sets of voters, some ready voter is connected to a quorum of ready
-//!   voters.
+//! * A set of voters keeps its quorum if some ready voter is connected to enough other ready voters to form a majority.
 //!
-//! A group normally has one set of voters, and two in a joint configuration. If a membership change is pending, the
-//! voters that the group is to get are checked as a further set.
+//! A group stays available if each of its sets of voters keeps its quorum. A group normally has one set, and two in a
+//! joint configuration. If a membership change is pending, the future voters are checked as a further set.
 
 use super::groups::{GroupOverview, MemberOverview};
 use super::restores::awaits_restore;
@@ -224,7 +222,8 @@ impl Voters<'_> {
         there.max_by_key(|it| it.status.is_some())
     }
 
-    /// Returns `false` if `node` reports that the shard with its replica has a silent connection to `other`.
+    /// Returns whether `node` hears `other`. This is assumed unless `node` reports a silent connection to `other`, on
+    /// the shard (worker thread) that runs its replica of this group.
     fn hears(&self, node: NodeId, other: NodeId) -> bool {
         let shard = self.voter(node).and_then(|it| it.status).map(|it| it.shard);
         let known = self.snapshot.quorums.get(&node).zip(shard);
@@ -241,9 +240,9 @@ pub(crate) struct LossPolicy<'a> {
 }
 
 impl LossPolicy<'_> {
-    /// Checks whether the subcommand may exclude a node or data directory from the cluster. `what` is its name in
-    /// messages. The node or directory may have the only copy of acknowledged writes of `groups`. The error or the
-    /// warnings list these groups by keyspace.
+    /// Checks whether the subcommand may exclude a node or data directory from the cluster. `what` names it in
+    /// messages, and `groups` are the groups whose acknowledged writes may exist only there. If the operator has
+    /// accepted the loss, prints a warning for each affected keyspace.
     ///
     /// # Errors
     /// Returns `WouldLoseWrites` if `groups` is not empty, and the operator has not accepted the loss.

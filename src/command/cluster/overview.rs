@@ -29,17 +29,18 @@ pub(crate) struct NodeOverview {
     pub(crate) state: String,
     /// The node's membership in group 0 (the metadata group): `voter`, `passive`, `reserve`, or empty if unknown.
     pub(crate) role: String,
+    /// The number of shards (worker threads, each with its own log).
     pub(crate) shards: usize,
     pub(crate) replicas: u32,
+    /// The number of groups that the node leads.
     pub(crate) leads: u32,
-    /// The number of entries that this node's replicas have not applied yet, although some node reports them as
-    /// committed.
+    /// The total number of committed entries that this node's replicas have not applied yet.
     pub(crate) lag_entries: u64,
+    /// The number of client sessions in the groups that the node leads.
     pub(crate) sessions: u32,
     /// The number of requests from clients and operators since the node's process started.
     pub(crate) requests: u64,
-    /// The number of requests that arrived at the wrong shard (core) and were forwarded, because their clients lacked
-    /// the cluster map.
+    /// The number of requests that one shard of the node has forwarded to another.
     pub(crate) hopped_requests: u64,
     /// How full the node's fullest log is: `free`, at its `soft` limit, at its `hard` limit, or empty if unknown.
     pub(crate) space: String,

@@ -1,4 +1,4 @@
-//! Collects the data for the web page that a node serves about its cluster. The page shows the same facts as the
+//! Collects the data for the web page that a node serves about its cluster. The page combines facts from the
 //! subcommands `status`, `health`, `group list` and `change list`.
 
 use super::backups::last_backups;

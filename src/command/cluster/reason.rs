@@ -23,8 +23,7 @@ use margay_wire::admin::{GroupStatus, HealthReason, NodeState, ReplicaRole};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A member counts as cut off if its leader has not heard from it for this long. Leaders send requests many times per
-/// second.
+/// A member counts as cut off if its leader has not heard from it for this long.
 const CUT_OFF_MS: u64 = 2_000;
 
 /// The maximum number of groups that one line names. Further groups are only counted.
@@ -78,7 +77,7 @@ impl Reason {
     }
 }
 
-/// Returns all problems of the cluster: first those of nodes, then those of groups.
+/// Returns all problems of the cluster. Problems of nodes come before problems of groups.
 pub(crate) fn reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let rivals = snapshot.history_conflicts.iter();
     let rivals = rivals.map(|(code, text)| Reason::new(*code, text.clone()));
@@ -103,7 +102,7 @@ fn name_nodes(snapshot: &ClusterSnapshot, reason: &mut Reason) {
     let node = nodes.find(|node| Some(&node.address) == reason.node.as_ref());
     let number = node.map(|node| node.node.number());
     reason.node_number = reason.node_number.or(number);
-    // The text of a stopped machine quotes the user's own state machine, so it must stay unchanged.
+    // The report about a stopped machine quotes text from the user's own state machine, so it must stay unchanged.
     if reason.code != Code::StoppedMachine.number() {
         reason.text = with_addresses(&snapshot.map, &reason.text);
     }
@@ -139,8 +138,8 @@ fn of_node(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
         .collect()
 }
 
-/// Returns the problems that a node reports itself. A leader's report that a member lags is omitted if that member's
-/// disk hangs, because the problem is not the leader's.
+/// Returns the problems that a node reports itself. If the node reports a lagging member whose disk hangs, that report
+/// is omitted, because the member reports its disk itself.
 pub(super) fn own_reasons(
     snapshot: &ClusterSnapshot,
     node: NodeId,
@@ -232,8 +231,8 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
     })
 }
 
-/// Returns whether the member's node is up but lacks the replica, and no other reason reports this. A replica that is
-/// about to be created gets the same grace period, `CUT_OFF_MS`, to answer its leader as any other member.
+/// Returns whether the member's node is up but lacks the replica, and does not report that itself. The replica may be
+/// about to be created, so this is `false` until the leader has not heard from the member for `CUT_OFF_MS`.
 fn lacks_replica(
     snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,
@@ -256,8 +255,10 @@ fn has_hung_disk(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
     reported.any(|reason| reason.code == Code::DiskHangs.number())
 }
 
-/// Finds nodes that answer, but have no replica of group 0 (the metadata group), or have not heard from the leaders of
-/// their groups yet. It is unknown how much data these nodes lack.
+/// Returns a problem for each answering node that may lack an unknown amount of data. There are two kinds:
+///
+/// * The node has no replica of group 0 (the metadata group).
+/// * The node has not heard from the leaders of some of its groups yet.
 fn of_newcomers(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut waiting: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut empty: BTreeSet<NodeId> = BTreeSet::new();
@@ -315,8 +316,8 @@ fn has_no_leader(status: &GroupStatus) -> bool {
     status.leader.is_none() && status.role != ReplicaRole::Leader && status.stopped.is_none()
 }
 
-/// Finds members that answer this command but not the leader of their group, and adds the results of `of_dead_links`.
-/// Returns one problem for each affected pair of nodes.
+/// Returns one problem for each pair of nodes that both answer this command, but do not hear each other. A pair is
+/// found through a member that is silent towards its leader, or by `of_dead_links`.
 fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut cut: BTreeMap<(NodeId, NodeId), (u64, usize)> = BTreeMap::new();
     for group in groups {
@@ -350,8 +351,8 @@ fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Rea
         .collect()
 }
 
-/// Finds pairs of nodes that answer this command, but report a silent connection between them. Pairs for which
-/// `is_reported` is true are skipped, which leaves the connections that no leader needs yet.
+/// Finds pairs of nodes that answer this command, but report a silent connection between them. `is_reported` names the
+/// pairs to skip, because the caller has already found them through a leader.
 fn of_dead_links(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],

@@ -1,9 +1,11 @@
 //! Warns of Raft groups that have too few voters to survive the loss of one node, although the cluster has more nodes.
 //!
-//! Such a group serves normally, so no node reports a problem. The check looks only at the current voters of each
-//! group, so it works with nodes of any version and covers every cause. The causes include an explicit `--replicas 1`,
-//! new replicas that are still catching up, and a keyspace that was created before the cluster's version (its *rules*)
-//! reached 13. Group 0, the metadata group, is checked too.
+//! Such a group serves normally, so no node reports a problem. The check counts the current voters of each group,
+//! including group 0 (the metadata group). It therefore does not depend on the cause, which may be:
+//!
+//! * an explicit `--replicas 1`
+//! * new replicas that are still catching up
+//! * a keyspace that was created before the cluster's version reached 13
 
 use super::groups::GroupOverview;
 use super::snapshot::ClusterSnapshot;
@@ -73,9 +75,11 @@ pub(super) fn shortages(
     warnings
 }
 
-/// Returns how many passive replicas fit on the nodes beside `needed` voters, or `None` if the group does not have more
-/// than that. Each replica needs a node of its own, so with too many passive replicas, `keyspace alter --replicas`
-/// alone would be refused.
+/// Returns the maximum number of passive replicas that leaves enough nodes for `needed` voters. Returns `None` if the
+/// group is within that limit.
+///
+/// Each replica needs a node of its own. So if a group has too many passive replicas, `keyspace alter --replicas` is
+/// refused unless `--passive` is lowered too.
 fn passive_limit(
     snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,

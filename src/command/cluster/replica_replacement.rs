@@ -20,8 +20,7 @@ const POLL_PAUSE_MIN: Duration = Duration::from_millis(25);
 /// The longest pause between two polls.
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// The group and the node whose replica is replaced, with the options and the cluster map that are needed to reach
-/// them.
+/// Identifies the replica to replace, by its group and its node. `globals` and `map` serve to reach the group's leader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplaceTarget<'a> {
     pub(crate) globals: &'a Globals,
@@ -110,8 +109,8 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Sends the request to the leader. Retries until the deadline after a refusal that may be transient, such as one
-    /// that a slow write or another change causes.
+    /// Sends the request to the leader. If the leader refuses for a reason that may pass, retries until the deadline.
+    /// Such reasons are another replacement in progress, and too few up-to-date voters.
     fn ask(
         &self,
         replica: Option<ReplicaNumber>,
@@ -151,8 +150,8 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Returns whether the refusal is due to the group needing all its voters for a quorum. Such a group cannot spare a
-    /// voter even if all are healthy.
+    /// Returns whether the leader refused because the group's quorum consists of all its voters. Such a group cannot
+    /// spare a voter even if all are healthy.
     fn needs_all_voters(&self, refusal: ReplaceRefusal) -> bool {
         let members = self.map.group(self.group).map(|group| group.members.len());
         matches!(refusal, ReplaceRefusal::QuorumLost { needed, .. } if members == Some(needed.into()))

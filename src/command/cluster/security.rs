@@ -1,4 +1,5 @@
-//! Fetches and formats how the nodes use TLS, for `margay status` and `margay access`.
+//! Fetches and formats how the nodes use TLS, for `margay status`, `margay access` and a node's web page. Also has two
+//! helpers for requests about roles.
 //!
 //! A node may run two child processes that have their own certificates: a *door* (etcd proxy) and a *gateway* (JSON
 //! proxy).
@@ -70,8 +71,8 @@ impl SecurityOverview {
         of_node.into_iter().chain(of_child).min()
     }
 
-    /// Returns a line for each TLS mode in use, one for the earliest expiry, and one for each party that uses plain
-    /// text. Returns no lines for a cluster without TLS that listens only on loopback.
+    /// Returns a line for each TLS mode in use, one for the earliest expiry, and one for each peer or door that does
+    /// not use TLS. Returns no lines for a cluster without TLS that listens only on loopback.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         if all
             .iter()

@@ -19,8 +19,7 @@ use margay_wire::admin::{Formation, Map, NodeInfoRequest, ServiceState};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long to wait for an endpoint that is not a member's address to identify itself. It also limits the requests of
-/// `taken_port_warning`.
+/// How long to wait for the node at an unknown endpoint to identify itself. `taken_port_warning` uses this timeout too.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Describes which nodes' doors are configured for which keyspace. Returns `None` if all doors have the same keyspace.
@@ -60,7 +59,8 @@ pub(crate) fn name_mismatch(configured: &str, actual: &str) -> Option<String> {
 }
 
 /// Returns a warning for each member whose `cluster.name` is wrong, and for each endpoint at which no member answers.
-/// Endpoints that are members' own addresses are skipped, because the snapshot already reports those members as down.
+/// An endpoint that is a member's own address is skipped, because the snapshot already shows whether that member is
+/// down.
 pub(crate) fn mismatch_warnings(snapshot: &ClusterSnapshot, globals: &Globals) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = Vec::new();
     for (node, status) in snapshot.up() {
@@ -117,7 +117,8 @@ fn describe_outsider(endpoint: &str, map: &Map, deadline: Deadline) -> Option<St
     }
 }
 
-/// Returns the warning that no other node has a serving child process with the subcommand `verb`.
+/// Returns the warning that the cluster would have no serving door or gateway without a certain node. `verb` is the
+/// subcommand of that child process.
 pub(crate) fn last_child_warning(verb: &str) -> String {
     let (code, child) = (Code::DoorDown, if verb == "etcd" { "door" } else { verb });
     format!(
@@ -125,8 +126,8 @@ pub(crate) fn last_child_warning(verb: &str) -> String {
     )
 }
 
-/// Returns the subcommands of the child processes that serve on one of `nodes`, and on no other node. The nodes in
-/// `also_stopped` do not count as other nodes.
+/// Returns the kinds of child process (`etcd`, `gateway`) that serve on one of `nodes`, and would serve nowhere once
+/// both `nodes` and `also_stopped` have stopped.
 pub(crate) fn last_serving_children(
     snapshot: &ClusterSnapshot,
     nodes: &[NodeId],

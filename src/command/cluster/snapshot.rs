@@ -7,12 +7,14 @@
 //! ```
 //!
 //! The *map* lists the nodes, keyspaces and groups of the cluster. A node's map is only as recent as its replica of
-//! group 0 (the metadata group), so the newest of all maps is used. An older map may lack a group that was just
-//! created, and it would then go unnoticed if that group had no leader.
+//! group 0 (the metadata group), so the newest of all maps is used. With an older map, a new group that has no leader
+//! could go unnoticed.
 //!
-//! A node that answers only at one of the endpoints, for example through a forwarded port, is contacted there.
+//! The *endpoints* are the addresses that the user has named. If a node answers at an endpoint but not at its own
+//! address, for example because its port is forwarded, it is contacted at the endpoint.
 //!
-//! An unresponsive node uses up at most half of the remaining time, and does not delay the requests to the other nodes.
+//! The nodes get half of the remaining time to report their state, so an unresponsive node leaves time for the later
+//! requests.
 
 use super::history_conflicts::{HistoryConflict, compare_histories, history_at};
 use super::operator_failure::{AddressSource, endpoint_failure, operator_failure};
@@ -238,8 +240,8 @@ impl ClusterSnapshot {
 
     /// Marks a node as down if its incarnation (the id of its data directory) differs from the one in the map.
     ///
-    /// Two data directories can have the same node number, after a replacement or after a forced recovery that did not
-    /// know of the first directory. Only the newest map says which of them is the member.
+    /// Two data directories can have the same node number, for example after a node was replaced. Only the newest map
+    /// says which of them is the member.
     fn check_incarnations(&mut self) {
         for node in &self.map.nodes {
             let answering = self.status(node.node).map(|it| it.incarnation);
@@ -282,8 +284,8 @@ impl ClusterSnapshot {
         }
     }
 
-    /// Asks the endpoints that lead to no node of the map for their history (their list of forced recoveries), and
-    /// compares it with the history of a member.
+    /// Returns the endpoints that disagree with the cluster about its history, which is its list of forced recoveries.
+    /// Only endpoints that lead to no node of the map are checked.
     fn find_history_conflicts(
         &self,
         endpoints: &[String],

@@ -46,7 +46,7 @@ impl TimingOverview {
         answers.into_iter().flatten().collect()
     }
 
-    /// Returns one line if all nodes agree. Otherwise returns a line for each variant, naming its nodes.
+    /// Returns one line if all nodes agree. Otherwise returns a line for each combination of values, naming its nodes.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         let line = |it: &Self| {
             let because = it.leases_off_because;

@@ -21,7 +21,7 @@ const KEYSPACES_NAMED_MAX: usize = 5;
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     nodes: BTreeMap<NodeId, UsageReport>,
-    /// For each group, the usage of its largest replica.
+    /// For each group except group 0 (the metadata group), the usage of its largest replica.
     groups: BTreeMap<GroupId, GroupUsage>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct KeyspaceUsage {
     name: String,
     /// The total size of the keyspace's state, counting one replica of each group.
     state_bytes: u64,
-    /// The percentage of its limit that the fullest group uses.
+    /// How full the keyspace's fullest group is, as a percentage of its state machine's limit.
     full_percent: Option<u16>,
 }
 

@@ -81,13 +81,14 @@ impl Warning {
             .collect()
     }
 
-    /// Returns a warning for each zone whose failure would stop groups that a better placement could protect.
+    /// Returns a warning for each zone (a set of nodes that may fail together) whose failure would stop groups. Only
+    /// groups that a better placement could protect are counted.
     fn of_zones(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
         let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
         for NodeRow { zone, node, .. } in snapshot.member_rows().filter(|it| !it.zone.is_empty()) {
             zones.entry(zone).or_default().push(*node);
         }
-        // An outage is avoidable if the voters can be placed so that no zone has more than a minority of them.
+        // An outage is avoidable if the voters can be placed so that each zone has only a minority of them.
         let is_avoidable = |group| {
             let at = groups.binary_search_by_key(&group, |it| it.group);
             let voters = at.map_or(0, |at| groups[at].voters().count());

@@ -14,9 +14,10 @@ use std::path::{self, Path};
 /// The shards of a node, fitted to its host.
 pub(crate) struct ShardPlan {
     pub(crate) shards: Vec<ShardPlacement>,
-    /// The reason why the setting `auto` yields fewer shards than the cores allow, if it does.
+    /// A message for the user if a limit of the host has reduced the number of shards. This happens only with
+    /// `shards.cores = auto`.
     pub(crate) fewer_because: Option<String>,
-    /// The error if the disk is too small for the logs that the first start must create.
+    /// Set if the disk is too small for the logs that the first start must create.
     pub(crate) shortage: Option<PlacementError>,
 }
 

@@ -41,8 +41,8 @@ pub(crate) fn days(count: u16) -> Duration {
     Duration::from_hours(24 * u64::from(count))
 }
 
-/// Returns warnings about settings that give access without a valid certificate: a port beyond loopback that does not
-/// require TLS, and a key file that every user can read.
+/// Returns a warning for each of these risks: a port that other hosts can reach without TLS, and a key file that every
+/// user can read.
 pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = (Code, String)> + use<> {
     let mode = config.security.as_ref().map_or("off", |it| it.mode.name());
     let is_open = mode != "required" && !config.listen.ip().to_canonical().is_loopback();

@@ -43,17 +43,17 @@ pub(crate) const UNFINISHED_FILE: &str = "manifest.new";
 const PROBE_FILE: &str = "probe";
 /// The file that names the cluster whose member contacted this node while the node was blank.
 pub(crate) const CONTACTED_FILE: &str = "contacted-by-member";
-/// The file that permits a founding node to create an empty store. It exists from the first start of such a node with a
-/// door, until the door has a store or the deadline for the founding has passed.
+/// The file that permits the node to create an empty store while its cluster is first formed. `StorePermit` writes and
+/// removes it.
 pub(crate) const CREATES_STORE_FILE: &str = "creates-store";
-/// The file that holds the group of the store for which the node last started its door.
+/// The file that names the store for which the node last started its door.
 pub(crate) const OPENED_STORE_FILE: &str = "opened-store";
-/// The file that holds the group of a store that no door has served yet, followed by the nodes that objected to serving
-/// it.
+/// The file that names a store that no door has served yet, followed by the nodes that objected to serving it.
 pub(crate) const REFUSED_BY_FILE: &str = "store-refused-by";
 /// The file that records that the data of an etcd may still have to be imported.
 pub(crate) const AWAITS_IMPORT_FILE: &str = "awaits-import";
-/// The start of the name of a file that records that another program used a port of the door. The port number follows.
+/// The prefix of the files that record that another program used a port of the door. The port number follows the
+/// prefix.
 pub(crate) const PORT_TAKEN_PREFIX: &str = "port-taken-";
 /// The folder that the file system creates at a mount point.
 pub(super) const LOST_AND_FOUND: &str = "lost+found";
@@ -100,8 +100,8 @@ pub(crate) fn has_manifest(directory: &Path) -> bool {
 /// Checks that the directory belongs to a node. Returns a note about foreign files, if there are any.
 ///
 /// # Errors
-/// Returns `NotFormatted` if there is no manifest, `ForeignFile` if the directory is the folder of a single log, or the
-/// error of the file system.
+/// Returns `NotFormatted` if there is no manifest, or the error of the file system. Returns `ForeignFile` if the
+/// directory contains a segment file, which suggests that it is the folder of a single log.
 pub(crate) fn require_formatted(directory: &Path) -> Result<Option<String>, Failure> {
     if matches!(directory.try_exists(), Ok(false)) {
         return Err(not_formatted(directory));

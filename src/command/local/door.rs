@@ -108,8 +108,10 @@ impl Admission {
     }
 
     /// Loads the certificates like `certificates`, and reloads them whenever their files change. The certificate with
-    /// which the door connects to the cluster is reloaded too. A certificate that names a host of `addresses` is not
-    /// replaced with one that lacks that host.
+    /// which the door connects to the cluster is reloaded too.
+    ///
+    /// A reload must not lose a host of `addresses`: if the current certificate is valid for that host, a new
+    /// certificate is rejected unless it is valid for the host too.
     ///
     /// # Errors
     /// Fails if a file is unreadable or invalid, or if the thread that watches the files cannot be started.
@@ -141,7 +143,7 @@ impl Admission {
         Ok(store)
     }
 
-    /// Returns the options that the user has given as command-line arguments, except for the options that name files.
+    /// Converts the options back into command-line arguments. The options that name files are omitted; see `files`.
     pub(crate) fn arguments(&self) -> impl Iterator<Item = String> {
         let flags = [
             ("--caller-roles", self.caller_roles),

@@ -1,14 +1,14 @@
-//! Decides whether a door (the node's etcd proxy) may *open* a store, that is, begin to serve a keyspace that no door
-//! has served yet. A store is identified by the number of its Raft group.
+//! Decides whether a door (the node's etcd proxy) may *open* a store, that is, begin to serve it. A *store* is the
+//! keyspace behind a door, and is identified by the number of its Raft group.
 //!
 //! An operator who migrates from etcd one host at a time leaves etcd running on the other hosts. If the door on the
-//! first host opened, it would accept writes while etcd does so too. So a node *objects* to the first opening if
-//! another program listens on the port of its door, or did so while the store existed.
+//! first host opened, both the door and etcd would accept writes. So a node *objects* to the first opening of a store
+//! if another program listens on the port of its door, or did so while the store existed.
 //!
 //! The etcd may keep running while the objecting node is stopped, has its door disabled, or leaves the cluster. So each
 //! node records the objections that it receives, and shows its record to the nodes that were down at the time. An
 //! objection holds until its node withdraws it, or until an operator removes all records. A node that hangs while the
-//! store appears is recorded in the same way, because it had no chance to object.
+//! store appears may be recorded too, because it had no chance to object (see `unchecked_nodes`).
 //!
 //! Once any door has served the store, the check no longer applies: a stray listener on one host must not keep the
 //! other doors closed.
@@ -28,7 +28,9 @@ pub(crate) type NodeStates = BTreeMap<NodeId, Result<ServiceState, OperatorError
 /// The records of a node about the first opening of its store.
 #[derive(Clone)]
 pub(super) struct FirstOpening {
+    /// The file that names the store that this node last served.
     opened_store: Marker,
+    /// The file that records the nodes that object to a store.
     refused_by: Marker,
     /// Whether the store was missing or being restored at the last poll.
     was_store_missing: bool,
@@ -102,8 +104,8 @@ impl FirstOpening {
         group: GroupId,
         is_new_store: bool,
     ) -> Result<(), Objection> {
-        // A node withdraws its objection by no longer objecting while it watches the port. Only a node that still has
-        // a door for this keyspace watches the port.
+        // A recorded objection is withdrawn if its node answers, still watches the port, and does not object now. Only
+        // a node that has a door for this keyspace watches the port.
         let watches_port = |node: &NodeId| match nodes.get(node) {
             Some(Ok(state)) => state.door_keyspace.as_deref() == Some(keyspace),
             Some(Err(_)) | None => false,
@@ -162,8 +164,8 @@ fn parse_record(text: &str) -> Option<(GroupId, Vec<NodeId>)> {
     Some((group, objectors.collect()))
 }
 
-/// Returns the nodes whose requests have timed out. Unlike a node that refuses the connection, such a node may be
-/// running and see another program on its port.
+/// Returns the nodes that did not answer in time. Unlike a node that refuses the connection, such a node may be
+/// running, and another program may have the port of its door.
 ///
 /// Returns no nodes unless some node awaits the import of an etcd's data, because nothing else suggests that an etcd
 /// exists.

@@ -20,7 +20,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::sync::Arc;
 
-/// The maximum length of a text in a heartbeat. Longer texts are truncated.
+/// The length to which the texts in a heartbeat, except for `server_fault`, are truncated.
 const TEXT_CHARACTERS_MAX: usize = 512;
 /// The size of the receive buffer. It holds a heartbeat with five texts of the maximum length, even if JSON escapes
 /// every character.
@@ -37,6 +37,7 @@ struct HeartbeatMessage {
     refused_files: Vec<String>,
     /// The reason why clients will reject the certificate that the child presents to them.
     server_fault: Option<String>,
+    /// The earliest expiry among the child's certificates, in seconds since 1970.
     expiry_seconds: Option<u64>,
 }
 
@@ -111,8 +112,8 @@ impl HeartbeatReceiver {
     }
 }
 
-/// Wraps `should_stop`, which a serving loop calls in each iteration, so that each call also sends a heartbeat if
-/// `parent` is set. `for_clients` holds the certificate that this process presents to its clients.
+/// Wraps `should_stop`, which a serving loop calls in each iteration. If `parent` is set, each call of the wrapper also
+/// sends a heartbeat. `for_clients` holds the certificate that this process presents to its clients.
 pub(crate) fn with_heartbeat(
     parent: Option<i32>,
     missing_store: impl Fn() -> Option<String>,

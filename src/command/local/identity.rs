@@ -1,9 +1,11 @@
 //! Reads the identity of a node from its data directory before the server starts, and encodes a new identity for
 //! `margay format`.
 //!
-//! The *manifest* holds the node's cluster, its number, and its *incarnation*, which is the id of the data directory. A
-//! *blank* node belongs to no cluster yet. The *genesis* in the manifest lists the *founders*, the nodes with which the
-//! cluster was formed. Later changes of the nodes are stored in a separate node table.
+//! * The *manifest* holds the node's cluster, its number, and its *incarnation* (the id of the data directory).
+//! * A *blank* node belongs to no cluster yet.
+//! * The *founders* are the nodes with which the cluster was formed. They are listed in the *genesis*, a part of the
+//!   manifest.
+//! * The *node table* is a separate file that records later changes of the cluster's nodes.
 
 use super::data_directory::{MANIFEST_FILES, failed};
 use margay_engine::codes::{Code, Failure};
@@ -83,8 +85,8 @@ pub(crate) fn departed_founders(directory: &Path) -> Vec<String> {
     // An empty table means that the nodes have never changed, so no founder has departed.
     let founders = genesis.iter().flat_map(Genesis::nodes);
     let founders = founders.filter(|_| !rows.is_empty()).map(|it| &it.address);
-    // A directory of an old format has no genesis. The founders have the lowest node numbers, so also take the rows
-    // whose number a founder could have.
+    // A directory of an old format has no genesis. Founders are numbered from 1 to at most `NODES_MAX`, so treat every
+    // node with such a number as a possible founder.
     let early_nodes = rows
         .iter()
         .filter(|it| usize::from(it.node.number()) <= NODES_MAX)
@@ -124,8 +126,8 @@ pub(crate) fn membership(directory: &Path) -> Result<Option<Membership>, Failure
     }))
 }
 
-/// Checks that the directory does not record that this node is gone from its cluster, for example because it has left
-/// or was replaced.
+/// Checks that this node may still run in its cluster. It may not if its directory records that it is gone, for example
+/// because it has left or was replaced.
 ///
 /// # Errors
 /// Returns `NodeGone` with the cause, or the error of the file system.

@@ -1,8 +1,8 @@
 //! Makes SIGINT and SIGTERM end a command, even if it runs as process 1 of a container.
 //!
 //! The kernel discards a signal for process 1 unless the process has a handler for it. So process 1 installs a handler
-//! that exits with the code that a shell would show for a process killed by that signal. Servers block these signals
-//! and read them explicitly, so the handler does not affect them.
+//! that exits, with the exit code that a shell would report for that signal. Servers block these signals and read them
+//! explicitly, so the handler does not affect them.
 
 use rustix::process::getpid;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -11,7 +11,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
-/// A shell reports a process that a signal has killed with this exit code plus the number of the signal.
+/// If a signal kills a process, a shell reports this number plus the number of the signal as the exit code.
 const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Whether the handlers of `exit_on_signals_as_init` exit the process. It is cleared when a subcommand handles the

@@ -4,6 +4,7 @@ use super::identity::{self, fixed_shard_count};
 use margay_node::config::{Config, Layers};
 use std::path::Path;
 
+/// The settings that are checked for an unexpanded `~` or `$` at the start of a path.
 const PATHS: [&str; 4] = ["data", "security.ca", "security.cert", "security.key"];
 
 /// Returns a warning for each setting that is probably a mistake.

@@ -25,7 +25,8 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
         .with_max_level(level(globals))
         .with_target(false)
         .with_ansi(io::stderr().is_terminal());
-    // Suppress glommio's warnings. It prints several lines if it cannot lock buffers in memory that are never used.
+    // Suppress glommio's warnings. It prints several lines if it fails to lock its I/O buffers in memory, although
+    // these buffers are never used.
     let sources = Targets::new()
         .with_default(level(globals))
         .with_target("glommio", LevelFilter::ERROR);

@@ -1,8 +1,8 @@
 //! Makes a door (etcd proxy) or a gateway (JSON proxy) connect to the node that runs it as a child process.
 //!
-//! From this host, the address by which the cluster knows the node may not lead to the node. It may even lead to a node
-//! of another cluster with the same name. So the child connects to the node's `listen` address instead, and checks the
-//! id of the cluster that answers there.
+//! The cluster knows the node by an address that may not work from the node's own host. That address may even lead to a
+//! node of another cluster with the same name. So the child connects to the node's `listen` address instead, and checks
+//! the id of the cluster that answers there.
 
 use clap::Args;
 use margay_client::operator::set_local_route;
@@ -23,12 +23,14 @@ pub(crate) struct ParentNodeOption {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ParentNode {
     cluster: ClusterId,
+    /// The `host:port` by which the cluster knows the node.
     address: String,
+    /// The address at which a process on this host reaches the node.
     local_address: SocketAddr,
 }
 
 impl ParentNode {
-    /// Describes a node that `cluster` knows by `address`, and whose setting `listen` has the given value.
+    /// Describes a node of `cluster`. The cluster knows the node by `address`, and the node listens on `listen`.
     pub(crate) fn new(cluster: ClusterId, address: String, listen: SocketAddr) -> Self {
         let mut local_address = listen;
         // Use the IPv4 loopback even for `[::]`. Such a node accepts IPv4 too, and IPv6 may be disabled on this host.

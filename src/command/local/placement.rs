@@ -41,9 +41,11 @@ impl PlacementError {
 /// Returns the placement of each shard.
 ///
 /// # Errors
-/// Fails if a listed core is not available to this process, because a shard on that core would wait forever. Also fails
-/// if the number of shards is out of range or differs from `fixed_count`. With a different number, the node would look
-/// for its groups in the wrong logs.
+/// Fails in these cases:
+///
+/// * A listed core is not available to this process. A shard on that core would wait forever.
+/// * The number of shards is out of range.
+/// * The number of shards differs from `fixed_count`. The node would then look for its Raft groups in the wrong logs.
 pub(crate) fn placements(
     cores: &Cores,
     host: &HostCores,
@@ -142,7 +144,7 @@ pub(crate) fn contention_warning(
     })
 }
 
-/// `auto` leaves one in this many cores without a shard, for checkpoints and other helper threads.
+/// `auto` leaves one core out of this many without a shard, for checkpoints and other helper threads.
 const CORES_PER_HELPER_CORE: usize = 8;
 
 /// The maximum number of shards of a node.

@@ -38,7 +38,7 @@ pub(crate) struct StartupTimeouts {
     address: Duration,
 }
 
-/// `Break` if a signal has asked the node to stop.
+/// The result of a wait. It is `Break` if a signal has asked the node to stop.
 type WaitResult = Result<ControlFlow<()>, Failure>;
 
 impl StartupTimeouts {

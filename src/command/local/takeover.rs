@@ -1,13 +1,14 @@
 //! Prevents a node's door (etcd proxy) from serving the wrong data to the clients of an etcd that used the same port.
 //!
-//! The door serves a *store*, which is a keyspace, identified by the number of its Raft group. If a door opened while
-//! an etcd still runs, clients would write to two different databases through the addresses of one. So a node polls the
+//! The door serves a *store*, which is a keyspace, identified by the number of its Raft group. If a door began to serve
+//! while an etcd still runs, clients would write to two different databases without noticing. So a node polls the
 //! door's ports while the door is not running. A port is *taken* if another program listens on it. That has two
 //! consequences:
 //!
-//! * No node creates an empty store. The nodes wait for the etcd's data to be imported instead.
-//! * The door refuses to serve the store that existed at the time, because that store may lack writes of the etcd. A
-//!   file for each taken port names that store. An operator who wants the store served anyway removes the file.
+//! * The nodes do not create an empty store, but wait for the etcd's data to be imported.
+//! * The door refuses to serve the store that existed at the time, because that store may lack writes of the etcd. For
+//!   each taken port, a file in the data directory names that store. An operator who wants the store served anyway
+//!   removes the file.
 //!
 //! The etcd may also still run on other hosts, which [`FirstOpening`] checks.
 
@@ -27,8 +28,8 @@ use std::time::Duration;
 /// the kernel has freed the door's memory.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_PAUSE: Duration = Duration::from_millis(50);
-/// A group number that stands for a missing store. It is lower than the group of any store, and later stores have
-/// higher groups.
+/// A group number that stands for a missing store. It is lower than the group of any store. Newer stores have higher
+/// group numbers.
 const NO_STORE: GroupId = GroupId::new(0);
 
 /// A node's knowledge of other programs on the ports of its door.
@@ -42,6 +43,7 @@ pub(crate) struct PortConflicts {
 #[derive(Clone)]
 struct Port {
     address: SocketAddr,
+    /// The file that records that the port was taken, and names the refused store.
     file: Marker,
     /// Whether `file` was seen to exist. If the file could not be written, its absence does not mean that an operator
     /// has removed it.
@@ -130,7 +132,8 @@ impl PortConflicts {
         self.note_store(NO_STORE);
     }
 
-    /// Records that `group` is the current store, so that ports that were found taken since the last call refuse it.
+    /// Records that `group` is the current store. Each port that was found taken since the last call marks this store
+    /// as refused.
     fn note_store(&mut self, group: GroupId) {
         for port in self.ports.iter_mut().filter(|it| it.is_newly_taken) {
             port.is_newly_taken = false;

@@ -146,8 +146,8 @@ impl ByteFormat {
         cell
     }
 
-    /// Returns the shell arguments that pass these bytes to `option`. They include `--escaped` if the bytes need it,
-    /// and the user has not already given it.
+    /// Formats `option` with these bytes as its value, for the user to paste into a shell. Puts `--escaped` in front if
+    /// the value has escapes, unless the user has already given that option.
     pub(crate) fn option(self, option: &str, bytes: &[u8]) -> String {
         let line = self.line(bytes);
         let needs_form = !self.escaped && line.contains('\\');

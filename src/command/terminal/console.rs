@@ -32,12 +32,12 @@ pub(crate) struct Console {
     is_verbose: bool,
     /// The first error from printing a result; `None` if all results were printed.
     output_failure: RefCell<Option<Failure>>,
-    /// Whether standard output has been used for a result or by another writer, so that no error object may follow
-    /// there.
+    /// Whether a result was printed, or standard output was reserved for another writer. A JSON error object then goes
+    /// to standard error instead.
     is_output_taken: Cell<bool>,
 }
 
-/// The wrapper of a JSON report. It yields one object, whose first key is the version of the layout.
+/// The wrapper of a JSON report. It adds the key `schema`, the version of the layout, before the report's own keys.
 #[derive(Serialize)]
 pub(crate) struct Envelope<T> {
     schema: u32,
@@ -122,7 +122,8 @@ impl Console {
     /// Returns `ResultLost` if the bytes could not be written.
     pub(crate) fn try_print(&self, bytes: &[u8]) -> Result<(), Failure> {
         self.is_output_taken.set(true);
-        // Write to a duplicate of the descriptor, because `stdout()` reports success if it is not open for writing.
+        // Write to a duplicate of the descriptor. If the descriptor is not open for writing, `stdout()` would hide the
+        // error.
         let mut out = stdout().lock();
         let file = out.flush().and_then(|()| out.as_fd().try_clone_to_owned());
         let printed = file.and_then(|file| File::from(file).write_all(bytes));

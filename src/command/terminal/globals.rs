@@ -1,9 +1,10 @@
 //! The options that all subcommands accept, and the list of node addresses that follows from them.
 //!
 //! The user names *endpoints*, the addresses at which to contact the cluster. If there are several, or `--cluster` is
-//! given, most subcommands first ask the endpoints which cluster they belong to. That also reveals nodes that were
-//! *given up*: an operator has forced the cluster to continue without them, so their data is outdated. The *history* of
-//! a node is the list of the forced recoveries that it knows of.
+//! given, most subcommands first ask the endpoints which cluster they belong to.
+//!
+//! That also reveals nodes that were *given up*: an operator has forced the cluster to continue without them, so their
+//! data is outdated. The list of such forced recoveries is the cluster's *history*.
 
 use super::argument_value;
 use super::tls::TlsOptions;
@@ -206,8 +207,8 @@ impl Globals {
         }
     }
 
-    /// Returns the name of the cluster if it is known, and the addresses for a client that verifies this name itself.
-    /// The addresses include endpoints that have not answered.
+    /// Returns the name of the cluster if it is known, and the addresses to pass to the client library. These include
+    /// endpoints that have not answered, so the client must verify the cluster's name itself.
     pub(crate) fn addresses_for_client(&self) -> (Option<&str>, Vec<String>) {
         match &self.chosen {
             Some(it) => (it.name.as_deref(), [&it.members[..], &it.unknown].concat()),

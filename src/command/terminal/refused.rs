@@ -1,5 +1,5 @@
-//! Builds the failures with which a subcommand reports a refusal. Each names its subject first, such as a node or a
-//! group, and then the reason.
+//! Builds the failures with which a subcommand reports a refusal. Such a failure usually names its subject first, such
+//! as a node or a group, and then the reason.
 
 use margay_engine::codes::{Code, Failure};
 use std::fmt::Display;
@@ -29,8 +29,8 @@ pub(crate) fn about(kind: &'static str, subject: impl Display) -> RefusalBuilder
     RefusalBuilder(Failure::new(Code::Refused).with(kind, subject))
 }
 
-/// Returns the failure of a subcommand that needs `--yes` as confirmation. `would` names the action on `subject`, and
-/// `then` describes the consequences.
+/// Returns the failure of a subcommand that needs `--yes` as confirmation. `would` names the action that it would
+/// perform on `subject`, and `then` describes the consequences.
 pub(crate) fn without_yes(would: &'static str, subject: impl Display, then: &str) -> Failure {
     let failure = Failure::new(Code::Unconfirmed).with(would, subject);
     failure.with("then", then).remedy("repeat with --yes")

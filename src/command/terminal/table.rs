@@ -5,8 +5,8 @@ use comfy_table::{ContentArrangement, Table, presets};
 use rustix::termios::tcgetwinsize;
 use std::io::stdout;
 
-/// The columns that are dropped if the terminal is too narrow, in the order in which they are dropped. `-o json` always
-/// has all of them.
+/// The columns that are dropped if the terminal is too narrow, in the order in which they are dropped. JSON output is
+/// not affected.
 const DISPENSABLE: [&str; 15] = [
     "HOPPED",
     "UP",
@@ -85,7 +85,7 @@ fn aligned(mut table: Table, rows: impl Iterator<Item = Vec<String>>) -> String 
     lines.join("\n")
 }
 
-/// The width of the narrowest console that people usually have.
+/// The width for running text, which fits a standard terminal.
 const PAGE_COLUMNS: u16 = 80;
 
 /// Formats pairs of a name and a text in two columns, wrapped to `PAGE_COLUMNS`.

@@ -1,5 +1,5 @@
-//! Prints the output of a subcommand that polls repeatedly. Each round redraws the screen on a terminal, and is
-//! appended to a file or pipe. With `-o json`, each round is one object on its own line.
+//! Prints the output of a subcommand that polls repeatedly. On a terminal, each round redraws the screen. In a file or
+//! pipe, each round is appended. With `-o json`, each round is one object on its own line.
 
 use super::console::{Console, Envelope, ErrorReport};
 use super::globals::Output;

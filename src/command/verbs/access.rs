@@ -68,10 +68,9 @@ enum Action {
 #[derive(Serialize)]
 struct Report {
     grants: Vec<Grant>,
-    /// The principals that the setting `security.admin` makes administrators, each with the nodes whose setting names
-    /// it.
+    /// For each principal in the setting `security.admin`, the nodes that name it there.
     administrators: BTreeMap<String, Vec<u16>>,
-    /// The nodes that have not confirmed that they have this revision of the grants.
+    /// The nodes that may still have older grants, because they have not confirmed this revision.
     unconfirmed_nodes: Vec<NodeId>,
     /// The nodes that accept connections without TLS. Such connections need no role.
     unprotected_nodes: Vec<NodeId>,

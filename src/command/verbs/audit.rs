@@ -39,6 +39,7 @@ struct Row {
     time_ms: u64,
     /// The name in the operator's certificate; null if the operator connected without TLS.
     principal: Option<String>,
+    /// The address from which the operator connected.
     from: String,
     node: u16,
     action: String,

@@ -17,8 +17,8 @@ const MARGIN_SHARE: u64 = 4;
 /// Returns the reason why the nodes cannot take all checkpoints at once, or `None` if they can. Members that did not
 /// answer are ignored.
 ///
-/// Besides disk space, each leader needs one of its shard's limited *pins*. A pin retains a checkpoint until the backup
-/// has fetched it.
+/// Besides disk space, each leader needs a *pin*, which retains its checkpoint until the backup has fetched it. Each
+/// shard (worker thread of a node) has a limited number of pins.
 pub(super) fn shortage(replies: &[Reply], leaders: &GroupsByNode) -> Option<String> {
     let capacities: Vec<(&Reply, &CheckpointRoom)> = replies
         .iter()

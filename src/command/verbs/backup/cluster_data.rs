@@ -1,6 +1,5 @@
 //! Saves and restores the data that belongs to the cluster rather than to a keyspace: the grants of roles, and the
-//! cluster settings. Also reports the time of a finished backup to the cluster, which uses it for its status and
-//! alerts.
+//! cluster settings. Also tells the cluster when a backup was taken, for its status and alerts.
 
 use super::manifest::{ClusterData, Manifest, SavedGrant};
 use crate::cluster::{Cluster, changes, endpoint_failure};

@@ -1,9 +1,9 @@
 //! Takes checkpoints of many groups at the same instant, so that a backup is consistent across groups.
 //!
-//! If the groups were saved at different times, a backup could contain a write but lack an earlier write in another
-//! group that led to it. To prevent that, each leader appends a checkpoint entry and then *holds*: it appends nothing
-//! more until all groups have committed their checkpoint entries. Each leader also *pins* its checkpoint, which means
-//! that it retains the checkpoint until the backup has fetched it.
+//! If the groups were saved at different times, a backup could contain a write, but lack its cause in another group. To
+//! prevent that, each leader appends a checkpoint entry and then *holds*: it appends nothing more until all groups have
+//! committed their checkpoint entries. Each leader also *pins* its checkpoint, which means that it retains the
+//! checkpoint until the backup has fetched it.
 //!
 //! This file drives the protocol by sending these `HoldAction`s:
 //!
@@ -11,13 +11,14 @@
 //!   to all members   Prepare   repeated until each group has a leader that is ready
 //!                    Measure   asks whether there is enough space for all checkpoints
 //!   to the leaders   Hold      repeated until all checkpoint entries are committed
-//!                    Release   repeated until all leaders confirm that nothing was committed after their entry
+//!                    Release   repeated until each leader confirms that it had appended nothing
+//!                              after its entry, and that it still leads
 //!                    Keep      renews the pins periodically while the backup fetches the checkpoints
 //!                    Drop      ends the holds and pins
 //! ```
 //!
-//! Clients' commands are delayed only between `Hold` and `Release`. If this process does not release a hold, the leader
-//! ends the hold after a timeout.
+//! Clients' commands wait between `Hold` and `Release`. If this process does not release a hold, the leader resumes
+//! appending after a timeout.
 
 use super::capacity;
 use super::group_saver::{DELETED, STALL_TIMEOUT};
@@ -55,6 +56,7 @@ pub(super) enum Obstacle {
     Persistent(String),
     /// The keyspace of this group has nothing to save, because it was deleted or is still being restored.
     NothingToSave(GroupId, String),
+    /// An error that ends the backup.
     Fatal(Failure),
 }
 
@@ -66,6 +68,7 @@ impl From<Failure> for Obstacle {
 
 /// One attempt to pin the checkpoints of all groups at the same instant. Dropping it ends its holds and pins.
 pub(super) struct ConsistentCut {
+    /// The random id by which the nodes identify this attempt.
     run: u64,
     shards: ShardConnections,
     /// The nodes that take part in this attempt, each with its groups. Initially these are all members. Once the groups

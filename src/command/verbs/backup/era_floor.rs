@@ -2,9 +2,10 @@
 //! that a keyspace issues, so a later era means higher numbers.
 //!
 //! A cluster knows only the eras that it has used itself. Two clusters that restore the same backup would therefore
-//! issue the same numbers. `--above now` prevents that by deriving the era from the clock, with one era per hour. This
-//! cannot be the default, because only the first 900 eras have numbers below 2^53, and programs that parse the numbers
-//! as floats rely on that limit.
+//! issue the same numbers. `--above now` prevents that by deriving the era from the clock, with one era per hour.
+//!
+//! `--above now` cannot be the default. Only the first 900 eras have numbers below 2^53, and programs that parse the
+//! numbers as floats rely on that limit.
 
 use super::manifest::Hours;
 use margay_machine::era_of;
@@ -33,8 +34,8 @@ impl EraFloor {
     }
 }
 
-/// Returns the era that a restore requests now, and the lowest era that an earlier run of the same command can have
-/// requested. The two differ only with `--above now`, where the era grows with the clock.
+/// Returns two eras: the era to request now, and the lowest era that an earlier run of the same command may have
+/// requested. They differ only with `--above now`, where the era grows with the clock.
 pub(super) fn eras(above: Option<EraFloor>, saved_era: u32, hours: Hours) -> (u32, u32) {
     let after_backup = saved_era.saturating_add(ERAS_AFTER_BACKUP);
     let (least, age) = match above {
@@ -50,7 +51,7 @@ pub(super) fn eras(above: Option<EraFloor>, saved_era: u32, hours: Hours) -> (u3
     (least.saturating_add(age), least)
 }
 
-/// Returns the warning for a restore without `--above` of a backup that was taken from the other cluster `cluster`.
+/// Returns the warning for restoring a backup of another cluster without `--above`. `cluster` names that other cluster.
 pub(super) fn warning(cluster: &str) -> String {
     format!(
         "warning: this backup is of another cluster, {cluster}. If its data has served in a third one,\n\

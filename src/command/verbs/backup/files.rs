@@ -49,6 +49,7 @@ impl Write for HashingWriter {
 pub(super) struct Writer {
     path: PathBuf,
     encoder: BufWriter<Encoder<'static, HashingWriter>>,
+    /// The number of bytes written so far, before compression.
     plain_bytes: u64,
     /// The first write error. It is stored because `Sink::put`, through which a state machine encodes its state, cannot
     /// return an error.

@@ -1,7 +1,5 @@
 //! `margay certs`: creates a certificate authority, issues certificates for nodes and clients, and checks client
 //! certificates that were issued elsewhere.
-//!
-//! A *door* is Margay's proxy for etcd clients, and a *gateway* is its JSON proxy.
 
 use crate::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
 use crate::terminal::shell_word::quoted;
@@ -225,7 +223,7 @@ fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Ou
 
 impl CertificateOptions {
     /// Fails if a renewal would turn a node's certificate into a client's or the reverse, or would drop all of its
-    /// hosts. This keeps a forgotten `--hosts`, for example, from breaking the certificate of a door.
+    /// hosts. For example, a forgotten `--hosts` would otherwise break the certificate of an etcd proxy.
     fn require_same_kind(
         &self,
         folder: &CertificateFolder,

@@ -46,8 +46,9 @@ struct Row {
     change: String,
     groups_left: u32,
     groups_stuck: u32,
-    /// The bytes that have been copied to the new replicas that are currently catching up.
+    /// The bytes that the new replicas have received so far. Counts only replicas that are still catching up.
     done_bytes: u64,
+    /// An estimate of the bytes that the replicas that are catching up still lack.
     left_bytes: u64,
     /// Why some groups cannot continue with the change; null if all can.
     stuck: Option<String>,

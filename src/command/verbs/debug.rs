@@ -1,8 +1,10 @@
 //! `margay debug bundle`: collects diagnostics for a maintainer from all nodes into one archive.
 //!
-//! The subcommand sends only requests that operators may send anyway, so no stored key, stored value or private key can
-//! end up in the bundle. A bundle is needed most when the cluster is unhealthy. So a request that fails is listed in
-//! `missing.txt`, and a node that does not answer delays no other node.
+//! The subcommand requests status, settings and logs, but no stored keys, stored values or private keys. The panic
+//! message of a state machine is included, however, and may quote data.
+//!
+//! A bundle is needed most when the cluster is unhealthy. So nodes are asked in parallel, and a request that fails is
+//! only listed in `missing.txt`. The exception is a denial of access, which fails the subcommand.
 
 use super::status;
 use crate::cluster::{endpoint_failure, in_parallel};
@@ -63,10 +65,12 @@ struct Report {
     missing: Vec<String>,
 }
 
-/// The files that have been collected so far, each as a name and a text, and the failures.
+/// The parts of a bundle that have been collected so far.
 #[derive(Default)]
 struct BundleContents {
+    /// The name and the text of each file.
     files: Vec<(String, String)>,
+    /// The parts that could not be collected, each with the reason.
     missing: Vec<String>,
     /// Set if a node has denied the operator access.
     denial: Option<Failure>,

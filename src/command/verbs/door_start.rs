@@ -25,12 +25,14 @@ const TRANSIENT: [Code; 5] = [
     Code::OutcomeUnknown,
 ];
 
-/// Calls `connect` once a node of the cluster answers, and retries after transient failures. Returns the result of
-/// `connect`, with a copy of `globals` whose endpoints are those of the selected cluster. Returns `None` if a signal
-/// has asked the process to stop.
+/// Calls `connect` once a node of the cluster answers, and retries after transient failures. `parent` is the node that
+/// has started this process, if any.
+///
+/// Returns the result of `connect`, with a copy of `globals` that has the endpoints of the selected cluster. Returns
+/// `None` if `should_stop` returns true.
 ///
 /// # Errors
-/// Returns a failure that is not transient at once, and the last transient failure when the timeout expires.
+/// Fails at once if a failure is not transient. When the timeout expires, returns the last transient failure.
 pub(super) fn connect_when_ready<T>(
     console: &Console,
     globals: &Globals,

@@ -70,7 +70,8 @@ fn row(code: Code) -> Row {
 
 fn exit_number(code: Code) -> Option<u8> {
     if code == Code::NotStarted {
-        // A shell uses 127 for a command that is not found. The code's explanation also mentions 126.
+        // This code means that a child program could not be started. As in a shell, the exit code is 127 if the program
+        // was not found. The code's explanation also mentions 126.
         return Some(127);
     }
     Some(code.exit())

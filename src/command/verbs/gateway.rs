@@ -74,8 +74,8 @@ pub(super) struct GatewayOptions {
 }
 
 impl GatewayOptions {
-    /// Returns the options for developing new clients, which should learn of their mistakes at once. They refuse an
-    /// input that is sent to the wrong group.
+    /// Returns the default options, except that an input is refused if it is sent to the wrong group. This suits the
+    /// development of new clients, which should learn of that mistake at once.
     pub(super) fn strict() -> Self {
         Self {
             refuse_wrong_groups: true,

@@ -20,8 +20,8 @@ use xxhash_rust::xxh3::Xxh3;
 /// fails as unfinished.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The time that reachable members have to replicate a state among themselves. `--timeout` and an allowance for the
-/// size of the state are added to it.
+/// The base time that reachable members have to replicate a state among themselves. The actual timeout adds
+/// `--timeout`, and the time to transfer the state at `REPLICATION_RATE_MIN`.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The lowest expected speed at which members replicate a state among themselves, in bytes per second.
@@ -132,8 +132,8 @@ impl GroupRestore<'_, '_> {
         }
     }
 
-    /// Polls all members. If no member has the complete state, the best member is the one that occurs least often in
-    /// `tried`.
+    /// Polls all members, and picks the most advanced. `tried` lists the nodes to which the state was already sent,
+    /// once per attempt. If no member has the complete state, the member with the fewest attempts is picked.
     fn ask_members(&mut self, tried: &[NodeId]) -> MemberPoll {
         let mut members = self.nodes.members(self.group);
         // The member that receives the state becomes the first leader, and sends the state to the others. Rotate the
@@ -214,8 +214,8 @@ impl GroupRestore<'_, '_> {
             .map(drop)
     }
 
-    /// Sends one request, and repeats it while the member is busy. Returns `AttemptError::Retry` if the request fails,
-    /// or if the member stops accepting data before the final `End` request.
+    /// Sends one request, and repeats it while the member is busy, until the timeout. Returns `AttemptError::Retry` if
+    /// the request fails, or if the member has dropped the data or stopped accepting it.
     fn step(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, AttemptError> {
         let deadline = self.nodes.globals.deadline();
         let step = RestoreStep::new(self.group, self.source.hash, action);

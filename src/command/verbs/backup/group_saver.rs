@@ -1,8 +1,11 @@
 //! Saves one group of a running cluster.
 //!
 //! The group's leader *pins* a checkpoint, which means that it retains the checkpoint until the backup has fetched it.
-//! `GroupSaver` either requests that pin itself, or uses a pin that `consistent_cut` has obtained. It then fetches the
-//! state in chunks, followed by the *kept entries*: the log entries that the state machine keeps as part of its state.
+//! `GroupSaver` either requests that pin itself, or uses a pin that the module `consistent_cut` has obtained for many
+//! groups at once.
+//!
+//! The state is fetched in chunks. The *kept entries* follow, which are the log entries that the state machine keeps as
+//! part of its state.
 
 use super::manifest::SavedGroup;
 use super::nodes::{NodeConnections, is_deleted};
@@ -26,7 +29,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The maximum number of attempts to save one group, and also of attempts to save all groups at the same instant.
+/// The maximum number of attempts to save one group. The module `running` also applies it to reading the list of
+/// keyspaces, and to saving all groups at the same instant.
 pub(super) const ATTEMPTS_MAX: usize = 5;
 
 /// The maximum number of checkpoints that a group may start before one is pinned. Without this limit the backup would
@@ -37,8 +41,8 @@ const CHECKPOINTS_MAX: usize = 5;
 /// connection.
 const RECONNECTS_MAX: usize = 3;
 
-/// How long a checkpoint may make no progress, unless `--timeout` is longer. The checkpoint may be waiting for the
-/// encoder while another group uses it.
+/// How long a checkpoint may make no progress before the attempt fails, unless `--timeout` is longer. It is generous
+/// because the node may be encoding another group's checkpoint first.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) const DELETED: &str = "it was deleted meanwhile";
@@ -56,6 +60,7 @@ pub(super) fn require_not_deleted(
 /// Tracks the leader's reports about the checkpoints that it is writing.
 #[derive(Default)]
 struct CheckpointProgress {
+    /// The number of checkpoints that the leader was seen to begin.
     begun: usize,
     /// The number of bytes written so far of the current checkpoint. `None` if the latest answer reported no such
     /// checkpoint.
@@ -63,8 +68,8 @@ struct CheckpointProgress {
 }
 
 impl CheckpointProgress {
-    /// Records the byte count from the latest answer. If the count has changed, returns a new timeout that runs from
-    /// now.
+    /// Records the byte count from the latest answer. A count that has fallen, or has just appeared, means a new
+    /// checkpoint. If the count has changed, returns the timeout that the caller should restart its deadline with.
     fn follow(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
         let before = std::mem::replace(&mut self.written, written);
         let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
@@ -80,6 +85,7 @@ pub(super) struct GroupSaver<'a, 'b> {
     /// The group's keyspace. `None` for group 0, which holds the cluster's metadata.
     pub(super) keyspace: Option<&'a Keyspace>,
     pub(super) group: GroupId,
+    /// The random id by which the node identifies the pin. `pin` chooses a new one.
     pub(super) run: u64,
 }
 

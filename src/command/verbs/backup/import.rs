@@ -27,10 +27,11 @@ pub(super) struct Summary {
     users: u64,
     roles: u64,
     auth_enabled: bool,
+    /// Whether the file has a checksum. The `db` file of a member has none.
     has_hash: bool,
-    /// The size of the imported store. `bytes_max` is the size limit that the store gets if the restore has no
-    /// `--options`.
+    /// The size of the imported data, as it counts towards the keyspace's size limit.
     bytes: u64,
+    /// The size limit that the keyspace gets if the restore has no `--options`.
     bytes_max: u64,
     #[serde(skip)]
     keeps_revision: bool,
@@ -39,7 +40,8 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// Returns the number of voting members of the etcd cluster that the file comes from.
+    /// Returns the number of voting members of the etcd cluster that the file comes from. It is 0 for a snapshot that
+    /// Margay's etcd proxy has written.
     pub(super) const fn voters(&self) -> usize {
         self.voters
     }
@@ -76,7 +78,7 @@ impl Summary {
 }
 
 /// Returns the etcd file that `path` refers to: `path` itself if it is a file, or the `db` file inside the data
-/// directory of an etcd member. Returns `None` if there is no such file.
+/// directory of an etcd member. Returns `None` if there is no such file. The content is not checked.
 pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
     let inside = ["member", "", "default/member", "default.etcd/member"]
         .map(|it| path.join(it).join("snap/db"));
@@ -147,8 +149,8 @@ pub(super) fn read(
     imported.state.encode_to(&mut measure);
     let mut outline =
         Outline::read(&mut Stream::of(measure.head)).expect("this binary has written it");
-    // Derive the era (the high part of revisions) from the file's revision. That etcd may itself have got its revisions
-    // from a Margay keyspace, so the era need not be 0.
+    // The era is the high part of a revision. It need not be 0, because this etcd's data may itself have come from a
+    // Margay keyspace.
     outline.era = era_of(imported.revision);
     let content = Content::Frozen(Box::new(imported.state), measure.bytes);
     Ok((
@@ -203,7 +205,7 @@ fn import(
 }
 
 /// Checks the `db` file of an etcd member against the member's write-ahead log. Fails if the log has writes that the
-/// file lacks, and warns if that is uncertain.
+/// file certainly lacks. Only warns if the log is missing, or if the file may lack writes.
 fn check_member(console: &Console, path: &Path, applied: AppliedIndex) -> Result<(), Failure> {
     console.warn("warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed");
     let log = MemberLog::beside(path, applied);

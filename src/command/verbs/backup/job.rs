@@ -24,12 +24,13 @@ use serde::Serialize;
 /// One keyspace to restore.
 pub(super) struct RestoreJob {
     pub(super) backup: KeyspaceBackup,
+    /// The saved state of each group, in the keyspace's order. `None` for a group that starts empty.
     pub(super) sources: Vec<Option<Source>>,
     pub(super) request: KeyspaceRestore,
     /// The value of `--replicas`.
     pub(super) replicas: Option<u16>,
-    /// The lowest era that an earlier run of the same command must have requested for this run to continue with its
-    /// keyspace. The era is the high part of the keyspace's versions and fencing tokens.
+    /// If an earlier run of this command has created the keyspace, this run continues with it only if its era is at
+    /// least this value. The *era* is the high part of a keyspace's versions and fencing tokens.
     pub(super) min_era_of_earlier_run: u32,
 }
 
@@ -50,8 +51,8 @@ pub(super) struct RestoredKeyspace {
 }
 
 impl RestoreJob {
-    /// Fails if a node lacks a version of the state machine that the saved states need, or if the cluster version (the
-    /// *rules*) is too old for them. Nodes without a replica are checked too, because any node may get a replica later.
+    /// Fails if the cluster version (`Rules`) is too old for the saved states, or if a node lacks a version of the
+    /// state machine that they need. Nodes without a replica are checked too, because any node may get a replica later.
     pub(super) fn require_machine(
         &self,
         offers: &MachineOffers<'_>,
@@ -194,8 +195,8 @@ impl RestoreJob {
         })
     }
 
-    /// Lets the keyspace grow to the number of replicas that it had in the backup, if that number is above the default
-    /// and the cluster had too few nodes for it. Does nothing with `--replicas`.
+    /// Asks the cluster to grow the keyspace, as nodes join, to the number of replicas that it had in the backup. Does
+    /// nothing with `--replicas`, or if that number is not above both the default and the current number.
     ///
     /// Called once the groups are open, so that the growth does not start while they are being filled. The keyspace
     /// serves clients by then, so a failure only causes a warning.

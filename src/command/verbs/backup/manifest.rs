@@ -84,6 +84,7 @@ pub(super) struct ClusterData {
 pub(super) struct SavedGrant {
     pub(super) principal: String,
     pub(super) role: String,
+    /// The keyspaces to which the grant applies.
     pub(super) keyspaces: String,
 }
 
@@ -96,8 +97,9 @@ pub(super) struct SavedKeyspace {
     pub(super) created: u64,
     /// The number of members of the keyspace's first group, or 0 if that is unknown.
     pub(super) replicas: usize,
-    /// How the keys are distributed over the groups. Null if the backup is of a stopped node that did not know this.
-    /// `all_groups` then lists only the groups that were found on that node.
+    /// How the keys are distributed over the groups. Null if the backup is of a stopped node that did not know the
+    /// layout, or had a layout that this version cannot describe. If the node did not know the keyspace at all,
+    /// `all_groups` lists only the groups that were saved.
     pub(super) keys: Option<KeyLayout>,
     /// The ids of the keyspace's groups, in the keyspace's order.
     pub(super) all_groups: Vec<u32>,
@@ -131,7 +133,7 @@ pub(super) struct SavedGroup {
     #[serde(default)]
     pub(super) state_hash: Option<String>,
     /// The unique ids (*ballots*) of the forced recoveries that the group had gone through, oldest first. Null if they
-    /// are unknown.
+    /// are unknown. An operator forces a recovery when a group has lost its quorum.
     #[serde(default)]
     pub(super) history: Option<Vec<String>>,
 }
@@ -139,8 +141,9 @@ pub(super) struct SavedGroup {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedFile {
     pub(super) name: String,
-    /// The size of the compressed file. `plain_bytes` is the size of the decompressed content.
+    /// The size of the compressed file.
     pub(super) bytes: u64,
+    /// The size of the decompressed content.
     pub(super) plain_bytes: u64,
     /// The XXH3-128 of the compressed file, in hexadecimal.
     pub(super) hash: String,
@@ -237,8 +240,8 @@ impl Manifest {
 }
 
 impl KeyLayout {
-    /// Returns the layout that matches the assignment of a keyspace's key slots to its `groups`. Returns `None` if
-    /// neither layout matches, because a later version has assigned the slots differently.
+    /// Returns the layout that matches `slots`. Keys are hashed to slots, and `slots` assigns each slot to one of
+    /// `groups`. Returns `None` if neither layout matches, because a later version has assigned the slots differently.
     pub(super) fn of(slots: Option<Slots>, groups: &[GroupId]) -> Option<Self> {
         match slots.is_none() || slots == groups.first().copied().map(Slots::all_in) {
             true => Some(Self::FirstGroup),

@@ -1,5 +1,5 @@
 //! `margay backup` and `margay restore`: save keyspaces to a directory or a stream, verify such a backup, and create
-//! keyspaces from it.
+//! keyspaces from it. The main modules work together as follows:
 //!
 //! ```text
 //!   create ──> running: fetches from the leaders ──┬──> target ──> DIR: manifest, two files per group
@@ -11,11 +11,12 @@
 //!   restore ──> plan: selects and checks the states ──> job: one keyspace ──> group_restore: one group
 //! ```
 //!
-//! `saved` reads and checks the files of one group, for `create`, `verify` and `restore` alike.
+//! The module `saved` reads and checks the files of one group, for `create`, `verify` and `restore` alike.
 //!
-//! States are streamed, so the command normally has only one piece of a state in memory. There are two exceptions. The
-//! backup of a stopped node runs the state machines, one at a time, and `import` builds a complete state from a
-//! snapshot of etcd.
+//! States are streamed, so the command normally has only one piece of a state in memory. There are two exceptions:
+//!
+//! * The backup of a stopped node runs the state machines, one at a time.
+//! * The module `import` builds a complete state from a snapshot of etcd.
 
 mod capacity;
 mod cluster_data;

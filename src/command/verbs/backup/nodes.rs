@@ -20,8 +20,8 @@ const IDENTITY_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// wait for the timeout again.
 pub(super) const SILENT_BACKOFF: Duration = Duration::from_secs(2);
 
-/// Returns whether the keyspace is known to be deleted, even if a new keyspace has taken its name. A list of keyspaces
-/// that is older than the keyspace's creation does not count as proof.
+/// Returns whether the cluster confirms that this keyspace was deleted. A new keyspace with the same name counts as a
+/// different keyspace. Returns `false` if the cluster does not answer, or if its list predates the keyspace's creation.
 pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
     let is_it = |it: &Keyspace| it.name == keyspace.name && it.created == keyspace.created;
     keyspace_list(&globals.addresses(), globals.timeout())
@@ -34,7 +34,9 @@ pub(super) struct NodeConnections {
     pub(super) globals: Globals,
     pub(super) map: Map,
     addresses: BTreeMap<NodeId, String>,
+    /// The open connection to each node.
     lines: BTreeMap<NodeId, Line>,
+    /// The nodes whose requests have timed out, each with the time until which it is skipped.
     silent: BTreeMap<NodeId, Deadline>,
 }
 
@@ -156,8 +158,8 @@ fn identity_timeout(globals: &Globals) -> Duration {
     IDENTITY_TIMEOUT_MIN.max(globals.timeout() / 5)
 }
 
-/// Removes the endpoints that have missed a forced recovery of group 0 (the metadata group). Such nodes may still be
-/// running, and their stale map may even have a greater version than the current map.
+/// Returns `globals` without the endpoints whose nodes have missed a forced recovery of group 0 (the metadata group).
+/// Such nodes may still be running, and their stale map may even have a greater version than the current map.
 ///
 /// Also returns the newest map among the nodes that know the latest recovery. Fails if two nodes have been through
 /// conflicting recoveries.

@@ -44,12 +44,15 @@ pub(super) fn rate(text: &str) -> Result<u64, String> {
 
 /// Tracks the progress of a backup or restore, and enforces `--rate`.
 ///
-/// The work consists of *parts*, usually one per group. Within a part, the progress bar follows the bytes of the
-/// current *task*. All times are measured from the creation of the pacer.
+/// The work consists of *parts*, usually one per group. Each part has an equal share of the progress bar. Within that
+/// share, the bar follows the bytes of the current *task*, such as one transfer.
+///
+/// All times are measured from the creation of the pacer.
 pub(super) struct Pacer<'a> {
     progress: Progress<'a>,
     /// The rate limit, in bytes per second.
     rate: Option<u64>,
+    /// Used only as a stopwatch.
     clock: Deadline,
     /// The time at which the rate limit allows the next transfer.
     due: Duration,
@@ -59,10 +62,12 @@ pub(super) struct Pacer<'a> {
     begun: Duration,
     /// The index of the current part, and the number of parts.
     part: (usize, usize),
+    /// The label of the current task.
     text: String,
     /// The completed bytes and the total bytes of the current task.
     bytes: (u64, u64),
     is_interrupted: Arc<AtomicBool>,
+    /// Whether the signal handlers are installed.
     is_catching: std::cell::Cell<bool>,
 }
 
@@ -83,8 +88,8 @@ impl<'a> Pacer<'a> {
         }
     }
 
-    /// Installs signal handlers. The first Ctrl-C then makes the next `count`, `wait` or `transfer` fail, so that the
-    /// subcommand can clean up. A second Ctrl-C kills the process.
+    /// Installs handlers for SIGINT and SIGTERM. The first signal then makes the next `count`, `wait` or `transfer`
+    /// fail, so that the subcommand can clean up. A second signal kills the process.
     pub(super) fn catch_signals(&self) {
         // If the handlers were installed twice, the first signal would be treated as the second.
         if self.is_catching.replace(true) {

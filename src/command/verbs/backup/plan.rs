@@ -17,6 +17,7 @@ pub(super) struct KeyspaceBackup {
     pub(super) hours: Hours,
     /// The description of the keyspace. Its field `groups` is empty, because the saved groups were moved to `states`.
     pub(super) keyspace: SavedKeyspace,
+    /// The saved groups from all backups, each with the directory of its backup.
     states: Vec<(PathBuf, SavedGroup)>,
 }
 
@@ -86,8 +87,8 @@ impl KeyspaceBackup {
             groups: Vec::new(),
         };
         let mut hours = Manifest::new(&cluster).hours();
-        // An etcd file does not record when it was made. Use a fixed hour, so that a repeated command finds the same
-        // value.
+        // An etcd file does not record when it was made. Use a fixed hour, so that a repeated `restore --above now`
+        // recognises the keyspace of its first run.
         hours.taken = 0;
         Self {
             cluster,
@@ -190,11 +191,12 @@ impl KeyspaceBackup {
         Ok(sources)
     }
 
-    /// Returns the newest saved state of a group, with the directory of its backup.
+    /// Returns the newest saved state of a group, with the directory of its backup. States are compared by:
     ///
-    /// The state that has been through the most forced recoveries wins, provided that all backups record their
-    /// recoveries. That comes first because nodes that a recovery gave up may have reached greater terms afterwards.
-    /// Ties are decided as in a Raft election, by the term and then the index of the last entry.
+    /// 1. The number of forced recoveries, if all backups record it. This comes first because the nodes that a recovery
+    ///    left out may have reached greater terms afterwards.
+    /// 2. The term and then the index of the last entry, as in a Raft election.
+    /// 3. The number of warnings, where fewer is better.
     fn newest(&self, group: u32) -> Option<&(PathBuf, SavedGroup)> {
         let states = self.states.iter().filter(|(_, it)| it.group == group);
         let are_known = states.clone().all(|(_, it)| it.history.is_some());

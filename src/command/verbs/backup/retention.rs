@@ -1,11 +1,11 @@
 //! Deletes old backups from a folder, for `backup create --keep`.
 //!
-//! The folder may also contain unrelated data, so only backups of the same *series* as the new backup are deleted. They
-//! have the same cluster, the same selection of keyspaces, and the same stopped node, if any. Their directories must
-//! also be named by a time, and contain only files that a backup writes.
+//! The folder may also contain unrelated data, so a finished backup is deleted only if all of these hold:
 //!
-//! A run deletes only backups that began before its own backup. If several runs overlap, the latest backup therefore
-//! always survives.
+//! * It is of the same *series* as the new backup: it has the same cluster, the same selection of keyspaces, and the
+//!   same stopped node, if any.
+//! * Its directory is named by a time, and contains only files that a backup writes.
+//! * That time is before the new backup's. If several runs overlap, the latest backup therefore survives.
 
 use super::files::require_unchanged;
 use super::folder::is_time;
@@ -33,8 +33,8 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
     }
 }
 
-/// Deletes old backups, so that `count` complete backups remain, including `newest`. Returns the paths of the deleted
-/// backups. Deletes nothing if `newest` itself is incomplete.
+/// Deletes the backups that are older than the latest `count` complete ones, which include `newest`. Returns the paths
+/// of the deleted backups. Deletes nothing if `newest` itself is incomplete.
 pub(super) fn prune(
     console: &Console,
     newest: NewBackup<'_>,
@@ -147,7 +147,7 @@ fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Returns the backups that may be deleted, oldest first. Warns about each finished backup that does not qualify.
+/// Returns the backups that may be deleted, oldest first. Warns about each other finished backup, except `newest`.
 fn older_backups(console: &Console, newest: NewBackup<'_>) -> io::Result<Vec<(PathBuf, Manifest)>> {
     let mut older = Vec::new();
     for path in backups_in(newest.0.parent().unwrap_or(newest.0))? {

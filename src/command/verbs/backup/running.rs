@@ -46,8 +46,9 @@ struct Backup<'a, 'b> {
     is_of_all: bool,
     /// The keyspaces to save.
     chosen: Vec<Keyspace>,
-    /// The index in the log of group 0 up to which `chosen` accounts for all creations of keyspaces.
+    /// `chosen` reflects the keyspaces that were created up to this index in the log of group 0.
     listed: Index,
+    /// The assignment of keys to groups, if it has been read.
     slots: Option<SlotMap>,
     manifest: Manifest,
 }
@@ -87,8 +88,8 @@ pub(super) fn save(
         slots,
         manifest,
     };
-    // A single group is consistent by itself, and needs no holds. But a backup of all keyspaces also checkpoints group
-    // 0, so it needs holds even if the keyspaces have only one group.
+    // A single group is consistent by itself, and needs no holds. In a backup of all keyspaces, group 0 is checkpointed
+    // too, and counts as a further group.
     let needs_holds = backup.group_count() > usize::from(!backup.is_of_all);
     let obstacle = match needs_holds {
         true => backup.save_at_once()?,
@@ -191,8 +192,9 @@ impl Backup<'_, '_> {
     }
 
     fn try_at_once(&mut self) -> Result<(), Obstacle> {
-        // Include group 0 in the cut, to learn which keyspaces exist at that instant. A newly created keyspace may
-        // contain writes that led to writes in the other keyspaces, so it must not be missed.
+        // Include group 0 in the cut (the set of simultaneous checkpoints), to learn which keyspaces exist at that
+        // instant. A newly created keyspace may contain writes that led to writes in the other keyspaces, so it must
+        // not be missed.
         let others: &[GroupId] = if self.is_of_all {
             &[GroupId::SYSTEM]
         } else {
@@ -365,9 +367,9 @@ impl Backup<'_, '_> {
     }
 }
 
-/// Fails unless all groups of a keyspace that is being restored are still closed to clients. An open group may have
-/// acknowledged commands, so its keyspace must not be omitted. This can happen with groups that a restore started
-/// empty.
+/// Checks that no group of a keyspace that is being restored serves clients yet. A group that does may have
+/// acknowledged commands, so the backup must not omit its keyspace. Groups that a restore starts empty can serve before
+/// the others.
 fn require_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure> {
     let closed = groups_being_restored(globals);
     match keyspace.groups.iter().find(|it| !closed.contains(it)) {

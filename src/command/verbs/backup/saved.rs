@@ -46,9 +46,8 @@ impl SavedGroup {
 
     /// Passes the state to `consume` in chunks, with the live set rewritten for the group `to`.
     ///
-    /// If the file does not contain the state that the node encoded, this fails only after most chunks were consumed.
-    /// That is safe, because the restore then does not send the hash of the chunks, without which no replica installs
-    /// them.
+    /// The hash of the state is checked at the end, so a mismatch is reported after most chunks were consumed. That is
+    /// safe, because a replica installs the chunks only after a final request, which the restore then does not send.
     pub(super) fn read_state(
         &self,
         directory: &Path,

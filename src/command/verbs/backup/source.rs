@@ -11,8 +11,10 @@ use std::path::PathBuf;
 /// The verified state of one group.
 pub(super) struct Source {
     pub(super) content: Content,
+    /// The summary at the beginning of the state, such as its index, term and state machine.
     pub(super) outline: Outline,
-    /// The hash by which the new group identifies the state that it expects.
+    /// The hash by which the new group recognises the state that it expects. For a backup it covers the compressed
+    /// file, and for an import the encoded state.
     pub(super) hash: u128,
 }
 

@@ -3,9 +3,9 @@
 //! Each replica's state machine is rebuilt from its checkpoint and its *kept entries*, the log entries that the machine
 //! keeps as part of its state. The rest of the log is then applied, and the resulting state is saved.
 //!
-//! A log on disk does not record how much of it is committed. As in a forced recovery, all of it is applied, because
-//! the most recently acknowledged commands are at its end. The manifest records from which index on the entries may be
-//! uncommitted, and what could not be saved.
+//! A log on disk does not record how much of it is committed. All intact entries are applied, because the most recently
+//! acknowledged commands are at the end of the log. The manifest records which entries may be uncommitted, and what
+//! could not be saved.
 
 use super::manifest::{KeyLayout, Manifest, SavedGroup, SavedKeyspace};
 use super::pacer::{AttemptError, Pacer};
@@ -130,8 +130,9 @@ fn require_keyspaces_saved(manifest: &Manifest, names: &[String]) -> Result<(), 
     Err(failure.remedy("margay inspect verify --data DIR   shows what the node has"))
 }
 
-/// Makes the names of the keyspaces unique. A keyspace that was set aside (retained on disk, but no longer in use) may
-/// have the same name as another keyspace. Its creation index is then appended to its name.
+/// Makes the names of the keyspaces unique. The node may still have replicas of a keyspace that is no longer in use,
+/// and whose name another keyspace has taken. The old keyspace has no known key layout, and gets its creation index
+/// appended to its name.
 fn disambiguate_names(keyspaces: &mut [SavedKeyspace]) {
     let names: Vec<String> = keyspaces.iter().map(|it| it.name.clone()).collect();
     for keyspace in keyspaces.iter_mut().filter(|it| it.keys.is_none()) {
@@ -152,7 +153,9 @@ fn numbered(name: &str, number: u64) -> String {
 
 /// The keyspaces and their groups, according to the node's replica of group 0 (the metadata group).
 struct Layout {
+    /// The lists of all keyspaces and groups.
     directory: DirectoryAnswer,
+    /// The keyspaces whose keys are spread over their groups, each with its assignment.
     spread: Vec<KeyspaceSlots>,
 }
 
@@ -169,8 +172,8 @@ impl Layout {
         })
     }
 
-    /// Adds to each saved keyspace its complete list of groups, its key layout and its number of replicas. In a backup
-    /// of all keyspaces, also records the keyspaces of which nothing was saved.
+    /// Adds to each saved keyspace its complete list of groups, its key layout and its number of replicas. If `names`
+    /// is empty, also lists in `left_out` each keyspace that has no saved group.
     fn complete(&self, manifest: &mut Manifest, names: &[String]) {
         for known in &self.directory.keyspaces {
             let all_groups: Vec<u32> = known.groups.iter().map(|it| it.number()).collect();

@@ -90,8 +90,8 @@ impl Read for InterruptibleFile {
 }
 
 impl Write for &InterruptibleFile {
-    /// Waits until the output is writable, then writes. The write itself cannot block past a signal: a writable pipe
-    /// accepts some bytes, and a signal ends a write that has transferred some bytes.
+    /// Waits until the output is writable, then writes. The write may still block, but a signal ends it: a writable
+    /// pipe accepts at least some bytes, so the kernel returns a short write instead of restarting the call.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.wait_for(PollFlags::OUT)?;
         (&self.file).write(bytes)
@@ -152,8 +152,8 @@ impl ArchiveWriter {
         send().map_err(send_failure)
     }
 
-    /// Writes the end of the archive. If the output is a pipe, first waits until the reader has drained it, because a
-    /// small backup fits into the pipe's buffer even if it is never read.
+    /// Writes the end of the archive. If the output is a pipe, first waits until the reader has drained it. A small
+    /// backup fits into the pipe's buffer, and would otherwise be reported as written even if it is never read.
     pub(super) fn finish(&self, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
         let kind = self
             .output

@@ -3,8 +3,8 @@
 //! An unfinished backup must not be mistaken for a complete backup. The directory is therefore called `DIR.partial`
 //! until all its files are durable and have been read back, and is then renamed to `DIR`.
 //!
-//! A command that fails removes `DIR.partial`. If the command is killed, the next command with the same `--to` clears
-//! and reuses the directory.
+//! A command that fails removes `DIR.partial`. If the command is killed, the next command for the same `DIR` clears and
+//! reuses the directory, unless it may hold a complete backup.
 
 use super::files::{Writer, write_failure};
 use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, hash_text};
@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 
 /// The directory into which a backup is being written. It is removed on drop, unless `finish` has renamed it.
 pub(super) struct Target {
+    /// The final name, `DIR`.
     path: PathBuf,
     partial: PathBuf,
     /// The open `DIR.partial`. Its file lock shows other commands that this command is still running.
@@ -27,6 +28,7 @@ pub(super) struct Target {
     /// The parent directory, which is fsynced after the rename. It is opened at the start, so that a missing permission
     /// is reported before any work is done.
     parent: File,
+    /// Whether the directory has been renamed to `path`.
     is_named: bool,
     /// The archive to which finished files are sent, if the backup is a stream.
     stream: Option<ArchiveWriter>,

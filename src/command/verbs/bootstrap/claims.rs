@@ -1,4 +1,5 @@
-//! Reserves all nodes of a bootstrap before the first node is formed, which means made a member of the new cluster.
+//! Reserves all nodes of a bootstrap before it *forms* any of them. To form a node is to make it a member of the new
+//! cluster.
 //!
 //! Two concurrent bootstraps could otherwise each form some of the same nodes. With reservations (*claims*), one of the
 //! two changes nothing. A claim names the *genesis*, which is the initial configuration of the new cluster.
@@ -10,8 +11,9 @@
 //! ```
 //!
 //! All attempts claim nodes in the same order, sorted by incarnation (the id of a node's data directory). So they
-//! cannot deadlock: one attempt gets all its nodes, and continues. A node whose version does not support claims refuses
-//! the request. Such a node is formed without a claim, after the usual check of its identity.
+//! cannot deadlock: one attempt gets all its nodes, and continues.
+//!
+//! A node whose version does not support claims refuses the request. Such a node is formed without a claim.
 
 use super::candidate::{Candidate, ask_with_retries};
 use super::conflict::{ForeignNode, conflict};

@@ -1,9 +1,14 @@
-//! Builds the error message for a bootstrap that lists a node of another cluster, and chooses the advice in it.
+//! Builds the error for a bootstrap that lists a node of another cluster, with advice for the operator.
 //!
-//! The advice depends on how many listed nodes have already accepted this attempt's genesis (the initial configuration
-//! of its cluster). Nodes of older versions cannot be reserved in advance, so two concurrent attempts that share a node
-//! may both have formed some nodes. The shared node then stays in the cluster that it has joined. If the losing attempt
-//! has formed no quorum, its cluster never existed, and its nodes need newly formatted directories.
+//! A bootstrap sends its *genesis* (the initial configuration of its cluster) to each listed node. The advice depends
+//! on how many nodes have already accepted it:
+//!
+//! * If none has, the advice is about the other cluster.
+//! * If a minority has, this cluster never existed, and those nodes need newly formatted directories.
+//! * If a quorum has, both clusters may be in use, and the operator must choose.
+//!
+//! The last two cases can arise from concurrent bootstraps, because nodes of older versions cannot be reserved in
+//! advance.
 
 use super::candidate::Candidate;
 use crate::cluster::node_names;

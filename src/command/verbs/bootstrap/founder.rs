@@ -3,12 +3,13 @@
 //!
 //! A node cannot distinguish the empty disk of a new installation from a disk that has failed to mount. So founding is
 //! permitted only until the time `found_until`, and the settings of every listed node must permit it. All nodes run the
-//! same attempt concurrently. Once the attempt has begun, any of them can finish it, even after that time.
+//! same attempt concurrently. Once one node has joined the new cluster, the others can finish the attempt, even after
+//! that time.
 //!
-//! `cluster.nodes` lists only the initial nodes. If those lose their disks before `found_until`, the nodes that joined
-//! later still hold the cluster's data, and a second cluster must not be founded next to them. Those members keep
-//! trying to connect to the addresses of their peers. So founding also requires that every listed node has listened for
-//! some seconds without being contacted by a member.
+//! `cluster.nodes` lists only the initial nodes. If those lose their disks before `found_until`, nodes that joined
+//! later still hold the cluster's data, and a second cluster must not be founded next to them. The surviving members
+//! keep trying to connect to the initial nodes. So founding also requires that every listed node has listened for some
+//! seconds without being contacted by a member.
 
 use super::candidate::Candidate;
 use super::{Bootstrap, claim_and_form, require_blank_or_same, require_distinct};
@@ -78,8 +79,8 @@ impl Founder {
     /// Makes one attempt to found the cluster. `own` is the incarnation (the id of the data directory) of this blank
     /// node.
     ///
-    /// Also returns `Ok`, without founding, while a listed node is still listening for existing members. That wait is a
-    /// normal part of every founding.
+    /// `Ok` does not always mean that the cluster was founded. It is also returned while a listed node is still
+    /// listening for existing members, which is a normal part of founding.
     ///
     /// # Errors
     /// Returns the reason why the cluster cannot be founded at the moment.
@@ -94,7 +95,8 @@ impl Founder {
         let is_member = |it: &&Candidate<'_>| it.info.formation != Formation::Blank;
         let member = answers.iter().flatten().find(is_member);
         let has_begun = member.is_some();
-        // Check this before reporting nodes that do not answer, because they may have left that cluster long ago.
+        // Check this before reporting the listed nodes that do not answer, because those may have left the member's
+        // cluster long ago.
         member.map_or(Ok(()), |it| require_known_to(it, own))?;
         let candidates = require_distinct(console, answers)?;
         if !candidates.iter().any(|it| it.info.incarnation == own) {

@@ -41,8 +41,8 @@ use std::time::Duration;
 /// How long a node's first start may take on a slow disk.
 const FIRST_START_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// The factor for estimating how long a bootstrap takes. For each of its nodes, a bootstrap needs at most this many
-/// times the duration of one request on a new connection.
+/// A factor for estimating how long a bootstrap takes. The estimate is the time of one request on a new connection,
+/// multiplied by this factor and by the number of nodes.
 const REQUEST_TIMES_PER_NODE: u32 = 4;
 
 /// Form a cluster from new nodes that are running
@@ -146,8 +146,9 @@ impl Bootstrap {
         Ok(FormedCluster { genesis, leader })
     }
 
-    /// Returns the deadline of a bootstrap without `--timeout`. It is later than `usual` if the nodes are far away, or
-    /// if one of them is still creating its logs, which a node does at its first start before it answers.
+    /// Returns the deadline of a bootstrap without `--timeout`, after sending one request to each node. The deadline is
+    /// later than `usual` if the nodes are far away, or if a request times out. A node may then be at its first start,
+    /// where it creates its logs before it answers.
     fn default_deadline(&self, console: &Console, usual: Deadline) -> Deadline {
         let first_start = Deadline::after(FIRST_START_TIMEOUT);
         let answers = in_parallel(&self.nodes, |endpoint: &Endpoint| {
@@ -253,8 +254,8 @@ fn require_distinct<'a>(
     Ok(candidates)
 }
 
-/// Reserves the nodes and then forms them, which are the two steps that change nodes. The caller has just checked that
-/// each node is blank or already has this genesis.
+/// Reserves the nodes, and then sends them the genesis. The caller has just checked that each node is blank or already
+/// has this genesis.
 fn claim_and_form(
     console: &Console,
     mut candidates: Vec<Candidate<'_>>,

@@ -104,8 +104,8 @@ impl Listen {
     }
 }
 
-/// Returns a flag that the first stop signal sets. The caller can then close its session, which immediately frees
-/// everything that the session holds. A second signal ends the process.
+/// Returns a flag that the first SIGINT or SIGTERM sets. The caller can then close its session, instead of leaving it
+/// to expire. A second signal ends the process.
 fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
     let should_stop = Arc::new(AtomicBool::new(false));
     interruption::catch_first(&should_stop).map_err(|error| {

@@ -1,8 +1,8 @@
 //! `margay call`, `query` and `listen`: run the commands and queries of a state machine, and receive its events, all as
 //! JSON.
 //!
-//! They work with any machine that has a description, from which the JSON is converted to and from the machine's
-//! encoding.
+//! They work with any machine that has a description of its types. The description drives the conversion between JSON
+//! and the machine's binary encoding.
 
 mod listen;
 mod target;
@@ -84,7 +84,8 @@ enum Level {
 struct Report {
     output: Value,
     token: Option<String>,
-    /// Whether all sessions have received the command's events. Present only for `margay call --level linearizable`.
+    /// Whether each session to which the command sent events has received them or has ended. Present only for
+    /// `margay call --level linearizable`.
     #[serde(skip_serializing_if = "Option::is_none")]
     received: Option<bool>,
 }

@@ -46,8 +46,8 @@ pub(super) struct Connection {
 }
 
 impl Target {
-    /// Connects to the keyspace, and chooses its group by `--group`, by `--key`, or else by the routing key in the
-    /// operation's input.
+    /// Connects to the keyspace, and chooses one of its groups: by `--group`, by `--key`, or else by the key in the
+    /// operation's input. Fails if the keys are spread over several groups and none of these is given.
     pub(super) fn connect(
         &self,
         console: &Console,
@@ -119,7 +119,8 @@ impl Connection {
         })
     }
 
-    /// Runs a command. Returns its output as JSON, and whether all sessions have received its events.
+    /// Runs a command, and returns its output as JSON. The flag in the result is set if `until` asked to wait for the
+    /// command's events, and each of their recipients has received them or has ended.
     pub(super) fn call(
         &self,
         session: &Session<AnyMachine>,
@@ -148,8 +149,8 @@ impl Connection {
         Ok((output, done.is_received_by_all))
     }
 
-    /// Completes an output in which a built-in machine has omitted large queue items or truncated long values, by
-    /// fetching them with further queries.
+    /// Returns the full output of an operation. A built-in machine may omit large queue items or truncate long values
+    /// in an output, and this function fetches them with further queries.
     pub(super) fn complete(
         &self,
         operation: &Operation,

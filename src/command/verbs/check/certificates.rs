@@ -7,9 +7,11 @@ use margay_node::config::{Config, Layers, MODE_WARNING, Problem, Subject};
 use margay_node::runtime::security::missing_host_warning;
 use margay_tls::{Credentials, Usage};
 
-/// Returns the problems with the node's certificates. If the node would refuse a file at startup, only that file is
-/// reported. Otherwise, reports a certificate that lacks the node's host or expires soon. For a node without TLS,
-/// reports only a forgotten `security.mode`.
+/// Returns the problems with the node's certificates:
+///
+/// * If the node would refuse a file at startup, only that file is reported.
+/// * Otherwise, a certificate that lacks the node's host or expires soon is reported.
+/// * For a node without TLS, only a forgotten `security.mode` is reported.
 pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
     let problem = |key: &str, code: Code, reason: String| Problem {
         code,

@@ -1,12 +1,13 @@
 //! `margay check config`: looks for problems that would keep a node from starting, and changes nothing.
 //!
-//! The exit code is 10 if a problem is found. It is 3, as for all configuration errors, if the check is impossible, for
-//! example because a file is unreadable.
+//! The exit code is 10 if a problem is found. It is 3 if the check is impossible because a configuration file cannot be
+//! read.
 //!
 //! The settings can be checked on a different host than the node's. If this host has the node's data directory, the
-//! check also covers the directory, the cores and the process limits, with the same code that runs at startup.
-//! Certificates are always read. Only `margay run` finds out whether the port is free, and `margay inspect verify`
-//! checks the logs.
+//! check also covers the directory, the cores and the process limits, with the same code that runs at startup. If the
+//! settings are valid, the certificates that they name are read on any host.
+//!
+//! The check does not cover whether the port is free, or the logs, which `margay inspect verify` checks.
 
 use super::certificates;
 use crate::local::capacity::ShardPlan;
@@ -56,6 +57,7 @@ struct Row {
     file: Option<String>,
     line: Option<usize>,
     reason: Option<String>,
+    /// The known name that is most similar to a misspelt one.
     nearest: Option<String>,
     remedy: Option<String>,
 }
@@ -146,8 +148,8 @@ fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     problem(CORES, code, details)
 }
 
-/// Returns the problem, if any, that would keep the node from founding its cluster, or from starting its door (etcd
-/// proxy) or gateway (JSON proxy).
+/// Returns the problem, if any, that would keep the node from forming its cluster from its settings, or from starting
+/// its etcd proxy or JSON proxy.
 fn services(config: &Config, layers: &Layers) -> Option<Problem> {
     let failure = Services::plan(config)
         .and_then(|it| it.check_certificates())
@@ -257,8 +259,7 @@ fn what(problem: &Problem) -> String {
     match (&problem.subject, &problem.value) {
         (Subject::Setting(name), Some(value)) => format!("{name} = {value}"),
         (Subject::Setting(name) | Subject::Flag(name), _) => name.clone(),
-        // The column `SOURCE` shows the line with `relies_on_extension`, which leaves the profile's name for this
-        // column.
+        // The column `SOURCE` shows the line with `extends`, so the profile's name goes into this column.
         (Subject::Profile(name), _) if problem.source.is_some() => name.clone(),
         (Subject::File(_) | Subject::Profile(_), _) => NOTHING.to_owned(),
     }

@@ -114,8 +114,8 @@ fn temporary_folder(directory: &Path) -> Result<TempDir, Failure> {
     Ok(folder)
 }
 
-/// Probes the disk in a temporary folder. Falls back to buffered I/O even if the settings require direct I/O, so that
-/// its absence appears as a failed check instead of an error.
+/// Probes the disk in a temporary folder. Falls back to buffered I/O even if the settings require direct I/O. A lack of
+/// direct I/O then appears as a failed check instead of an error.
 fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, Failure> {
     let folder = temporary_folder(directory)?;
     let wanted = if wanted == DirectIo::On {

@@ -36,8 +36,8 @@ impl CheckHost {
         let mut layers = self.settings.layers(globals);
         let has_data = layers.get("data").is_some();
         if !has_data {
-            // A configuration requires a data directory, but most checks do not. This placeholder has no disk size, so
-            // no limit is derived from it.
+            // The settings are invalid without a data directory, but most checks need none. The placeholder is on no
+            // disk, so no limit is derived from a disk's size.
             layers.add_flag("data", "/proc/none".to_owned(), "--data");
         }
         let config = settings::resolve(console, &layers)?;

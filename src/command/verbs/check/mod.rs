@@ -1,7 +1,7 @@
 //! `margay check`: checks the settings, the host or the disk of a node, without starting the node.
 //!
-//! All three subcommands take the options of `margay run`. They exit with code 10 if they find a problem, and with 3 if
-//! the check is impossible.
+//! All three subcommands take the settings of `margay run`. They exit with code 10 if the verdict is negative. A check
+//! that cannot be carried out ends with the exit code of its error, such as 3 for an unreadable configuration file.
 
 mod certificates;
 mod config;

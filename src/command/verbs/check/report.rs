@@ -20,6 +20,7 @@ pub(super) struct Report {
     profile: String,
     /// The directory whose disk was checked.
     directory: Option<String>,
+    /// The cores that shards may run on.
     cores: Vec<usize>,
     pub(super) checks: Vec<Row>,
     proof: Option<Proof>,
@@ -46,6 +47,7 @@ pub(super) struct Row {
     /// Why the current value could not be read.
     reason: Option<String>,
     remedy: Option<String>,
+    /// The writes that fix a failed check, each as a kernel file and its new value.
     #[serde(skip)]
     pub(super) writes: Vec<(String, String)>,
 }

@@ -1,4 +1,5 @@
-//! Describes this host as a node with the given settings would use it, as the input of `check host` and `check disk`.
+//! Gathers the input of `check host` and `check disk`: the cores, the directory and the port that a node with the given
+//! settings would use on this host.
 
 use crate::local::capacity::ShardPlan;
 use crate::local::data_directory::{failed, has_manifest};
@@ -53,7 +54,7 @@ pub(super) fn profile(layers: &mut Layers) -> &Profile {
     layers.profile().expect("one was added")
 }
 
-/// Returns the data directory if it exists, or else its nearest existing ancestor. A host is checked before
+/// Returns the data directory if it exists, or else its nearest existing ancestor. A host may be checked before
 /// `margay format` has created the directory.
 fn nearest_folder(data: &Path) -> io::Result<PathBuf> {
     for folder in path::absolute(data)?.ancestors() {

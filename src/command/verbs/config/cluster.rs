@@ -107,8 +107,8 @@ impl Row {
     }
 }
 
-/// Returns the cluster's explicitly set values. `put` names a setting to change, with its new value, or with `None` to
-/// restore its default.
+/// Applies `put`, if given, and returns the settings that are explicitly set in the cluster. `put` is the name of a
+/// setting and its new value. A value of `None` restores the default.
 fn ask(
     globals: &Globals,
     put: Option<(String, Option<u64>)>,

@@ -51,12 +51,14 @@ struct Reference {
 #[derive(Serialize)]
 struct Row {
     key: &'static str,
+    /// The environment variable that sets it.
     variable: String,
     default: Option<&'static str>,
     unit: &'static str,
     least: Option<u64>,
     greatest: Option<u64>,
     restart_needed: bool,
+    /// A description of the setting's effect.
     consequence: &'static str,
 }
 

@@ -1,5 +1,5 @@
-//! Runs the etcd door (a proxy that serves etcd's API) and the JSON gateway for `margay dev`. In this file, *door*
-//! means either of them.
+//! Runs the *doors* of `margay dev`. In this file, a door is either of two proxies: the one that serves etcd's API, or
+//! the JSON gateway.
 //!
 //! Each door runs on a thread of the `dev` process, because it has no state that needs to outlive `dev`.
 
@@ -25,8 +25,11 @@ pub(super) enum Api {
 }
 
 impl Api {
-    /// Returns the command-line option for this API, its default address, and a description of the program that most
-    /// likely holds the address if it is in use.
+    /// Returns three things about this API:
+    ///
+    /// * its command-line option,
+    /// * its default address,
+    /// * the program to suspect in an error message if that address is in use.
     pub(super) const fn option_and_defaults(self) -> (&'static str, SocketAddr, &'static str) {
         match self {
             #[cfg(feature = "etcd")]

@@ -68,6 +68,7 @@ pub(super) struct DevFolder {
     _lock: DirectoryLock,
     /// The guard of a temporary folder. Dropping it deletes the folder, unless the user has asked to keep the folder.
     _temporary: Option<TempDir>,
+    /// Whether the folder will be deleted when `dev` exits.
     is_removed: bool,
 }
 

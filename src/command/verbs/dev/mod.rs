@@ -43,7 +43,8 @@ use tls::DevTls;
 
 /// Name of the cluster.
 const CLUSTER_NAME: &str = "dev";
-/// The keyspace for the built-in machine `map`. Its keys are not spread over its groups, so they stay in order.
+/// The keyspace for the built-in machine `map`. Its keys are not spread over its groups, so they can be listed in
+/// order.
 const KEYS: Keyspace = Keyspace {
     groups: 4,
     ..Keyspace::new("kv", "map")
@@ -137,8 +138,8 @@ struct Startup<'a> {
 }
 
 impl Dev {
-    /// Returns the given options that the folder does not store, for the printed command that restarts the cluster.
-    /// Each option is preceded by a space.
+    /// Returns `--listen`, `--etcd` and `--gateway` as they were given, each preceded by a space. The folder does not
+    /// store these options, so the printed command that restarts the cluster must repeat them.
     fn unstored_options(&self) -> String {
         let listen = self
             .listen
@@ -385,7 +386,8 @@ fn is_transient(failure: &Failure) -> bool {
 }
 
 /// Creates a keyspace if it does not exist, and returns its name. Returns `None` if the binary lacks the machine, or if
-/// a different keyspace has the name.
+/// a different keyspace has the name. Other refusals are errors for `KEYS`, and also yield `None` for the other
+/// keyspaces.
 fn create_keyspace(
     endpoints: &[String],
     wanted: Keyspace,
@@ -415,7 +417,8 @@ fn create_keyspace(
         KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine | KeyspaceRefusal::Exists) => {
             Ok(None)
         }
-        // The name may have another use in an older folder, or in a binary with a custom machine `lock` or `queue`.
+        // The other keyspaces are optional. They may be refused in an older folder, or if the binary has a custom
+        // machine `lock` or `queue`.
         KeyspaceCreated::Refused(_) if name != KEYS.name => Ok(None),
         KeyspaceCreated::Refused(_) => Err(refused::keyspace(name)
             .because(format!(

@@ -8,8 +8,8 @@ use margay_json::{Catalog, Kind};
 
 /// Returns the names of the custom machines that are described. `dev` creates a keyspace of the same name for each.
 ///
-/// Machines without a description get no keyspace. Scripts for those machines create keyspaces with these names
-/// themselves, which would be refused if the keyspaces already existed.
+/// Machines without a description get no keyspace, because existing scripts create those keyspaces themselves, and
+/// would fail if the names were taken.
 pub(super) fn machines(catalog: &Catalog) -> Vec<&'static str> {
     let is_described = |name: &&str| catalog.is_own(name) && catalog.get(name).is_some();
     catalog.names().filter(is_described).collect()

@@ -16,8 +16,11 @@ pub(super) struct Report {
     pub(super) cluster: String,
     pub(super) name: &'static str,
     pub(super) folder: String,
+    /// The name of the key-value keyspace; null if `dev` could not create it.
     pub(super) keyspace: Option<&'static str>,
+    /// The name of the keyspace for locks; null if `dev` could not create it.
     pub(super) locks: Option<&'static str>,
+    /// The name of the keyspace for queues; null if `dev` could not create it.
     pub(super) queues: Option<&'static str>,
     /// The keyspaces for the binary's custom state machines. Each has the name of its machine.
     pub(super) own: Vec<&'static str>,
@@ -28,6 +31,7 @@ pub(super) struct Report {
     pub(super) endpoints: Vec<String>,
     pub(super) nodes: Vec<ReportNode>,
     pub(super) elapsed_ms: u128,
+    /// The name of the keyspace for the example commands; null if `dev` did not create it.
     pub(super) demo: Option<&'static str>,
     /// The URL of the JSON gateway, if it was requested.
     pub(super) gateway: Option<String>,

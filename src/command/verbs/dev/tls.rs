@@ -10,7 +10,7 @@ use margay_engine::codes::{Code, Failure};
 use serde::Serialize;
 use std::path::{Path, absolute};
 
-/// The principal (the name in a certificate) as which both the `dev` process and its user act.
+/// The name in the administrator's certificate. The `dev` process and its user both act under this name.
 const ADMINISTRATOR: &str = "admin";
 
 /// How many days the generated certificates are valid.

@@ -166,7 +166,8 @@ impl DoorOptions {
         ])
     }
 
-    /// Converts the given options back into command-line arguments. Leaves out the options that a JSON gateway has too.
+    /// Converts the given options back into command-line arguments. Leaves out `--listen` and the options in
+    /// `admission`, which the JSON gateway has too, and the hidden `--node`.
     pub(crate) fn words(&self) -> Vec<String> {
         let interval = self.progress_interval.map(humantime::format_duration);
         let advertise = Some(self.advertise.join(",")).filter(|it| !it.is_empty());

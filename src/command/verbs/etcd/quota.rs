@@ -1,5 +1,5 @@
-//! Applies `--quota-backend-bytes` to the size limit of the *store* when an etcd proxy (*door*) starts. The store is
-//! the keyspace that the door serves.
+//! Applies `--quota-backend-bytes` when an etcd proxy (*door*) starts. The flag sets the size limit of the *store*,
+//! which is the keyspace that the door serves.
 //!
 //! The flag may stay in a configuration file for years, while an operator raises the limit with `keyspace alter` as the
 //! store fills up. If each start of a door reset the limit, a restart after a crash could make the store full again. So
@@ -13,10 +13,11 @@ use margay_engine::codes::Failure;
 use margay_json::Catalog;
 use margay_resources::kv::Limits;
 
-/// Sets the limit of the door's keyspace to `quota_bytes`, unless that would lower the limit of a store in use.
+/// Sets the limit of the door's keyspace to `quota_bytes`, unless that would lower the limit of a store in use. Only
+/// logs a warning if the door does not know the store's size.
 ///
 /// # Errors
-/// Fails if the cluster refuses the change.
+/// Fails if the cluster does not answer, or refuses the change.
 pub(super) fn apply(
     console: &Console,
     globals: &Globals,

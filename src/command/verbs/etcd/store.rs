@@ -16,7 +16,7 @@ use margay_wire::admin::{
 
 /// The built-in state machine that implements etcd's data model.
 pub(super) const MACHINE: &str = "kv";
-/// The number of replicas of a store that a node creates in a cluster of at least this many nodes.
+/// The number of replicas that a node gives a new store, if the cluster has at least that many nodes.
 const REPLICAS_MAX: u16 = 5;
 
 /// Ensures that the keyspace of a standalone door exists. Returns whether this call has created it.
@@ -46,12 +46,14 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
     create(globals, &map, name, 0)
 }
 
-/// Ensures that the keyspace exists for a door that a node runs, and returns whether that door may start now. Such a
-/// door starts only when the keyspace can serve clients.
+/// Ensures that the keyspace exists for a door that a node runs, and returns whether that door may start now. The door
+/// does not start while the keyspace is being restored.
 ///
-/// The keyspace is created only in a cluster that has never deleted a keyspace, so that an empty store cannot take the
-/// place of a store that is about to be restored. After creating the keyspace, this function returns `false`, and the
+/// An empty store must not take the place of a store that is about to be restored or imported. So the keyspace is
+/// created only if `may_create` is set and `require_consent` succeeds. This function then returns `false`, and the
 /// caller asks again with a new cluster map.
+///
+/// `takeover` tracks whether another program, such as an etcd that is being migrated, has held the door's port.
 ///
 /// # Errors
 /// Returns the reason why the door cannot start yet.
@@ -115,7 +117,8 @@ pub(in crate::verbs) fn provide_for_node(
     Ok(false)
 }
 
-/// Checks with all nodes that an empty store may be created. All must be asked, because any node may share its host
+/// Checks with all nodes that an empty store may be created. No node may be waiting for an import, and a majority must
+/// know that the cluster has never deleted a keyspace. All nodes must answer, because any of them may share its host
 /// with an etcd whose data is still to be imported.
 ///
 /// # Errors

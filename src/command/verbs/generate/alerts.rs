@@ -1,5 +1,5 @@
-//! `margay generate alerts`: prints alerting rules for Prometheus. The names of a node's metrics come from `table`,
-//! which defines them.
+//! `margay generate alerts`: prints alerting rules for Prometheus. The names of a node's metrics come from the module
+//! `margay_node::monitor::table`, which defines them.
 
 use crate::terminal::{Console, Outcome, argument_value};
 use clap::Args;
@@ -174,8 +174,8 @@ fn warnings(job: &str) -> Vec<Alert> {
     }
 }
 
-/// Returns the alerts for old and missing backups. The alert for a keyspace that was never backed up also waits for
-/// `age_seconds` before it fires.
+/// Returns the alerts for old and missing backups. `age_seconds` is the greatest acceptable age of a backup. It is also
+/// how long a keyspace may go without its first backup.
 fn backups(job: &str, age_seconds: u64) -> Vec<Alert> {
     let taken = format!("max by (job, keyspace) ({}{{{job}}})", table::BACKUP.name);
     alerts! {

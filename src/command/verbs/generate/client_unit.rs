@@ -1,5 +1,5 @@
-//! Builds the command line of a systemd unit that is a client of the cluster: a door (etcd proxy), a gateway (JSON
-//! proxy) or a backup.
+//! Builds the command line of a systemd unit that is a client of the cluster: the etcd proxy, the JSON proxy or a
+//! backup.
 
 use super::readable;
 use super::unit::{Account, with_targets};
@@ -10,9 +10,11 @@ use margay_engine::codes::{Code, Failure};
 use std::env::var_os;
 use std::path::PathBuf;
 
-/// The value of `ExecStart=`, and the paths of the files that the command reads.
+/// The command that a unit runs.
 pub(super) struct ClientCommand {
+    /// The value of `ExecStart=`.
     pub(super) line: String,
+    /// The paths of the binary and of the files that the command reads.
     pub(super) paths: Vec<String>,
 }
 

@@ -23,10 +23,12 @@ pub(super) enum Severity {
     Remark,
 }
 
-/// The contents of the generated file, apart from the packaged `margay.toml` that it extends.
+/// The settings and notes that the generated file adds to the packaged `margay.toml`.
 #[derive(Default)]
 pub(super) struct Draft {
+    /// The name of the cluster.
     pub(super) name: Option<String>,
+    /// The addresses of the cluster's initial nodes.
     pub(super) nodes: Vec<String>,
     /// The number of voting members of the etcd cluster that is being migrated; 0 if its data was not read.
     pub(super) etcd_voters: usize,
@@ -86,8 +88,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Adds notes or a blocker if the list of nodes is risky. The list may come from etcd's `initial-cluster`. In an
-    /// etcd cluster that has grown, that setting lacks the later members, and differs between hosts.
+    /// Adds notes or a blocker if the list of nodes is risky, for example shorter than etcd's list of members. That can
+    /// happen if the list comes from etcd's `initial-cluster`, which lacks the members that joined later.
     pub(super) fn review_nodes(&mut self) {
         let (count, voters) = (self.nodes.len(), self.etcd_voters);
         if count < voters {

@@ -1,8 +1,8 @@
 //! Reads the settings of etcd from a file of `ETCD_*` variables, or from the YAML of its `--config-file`.
 //!
 //! etcd has a default for every setting, so a setting that this reader missed would look like a default. An etcd with
-//! TLS on a public address would then become a door (Margay's etcd proxy) without TLS on 127.0.0.1. So the reader
-//! refuses each file that it does not understand completely, and each file that refers to settings elsewhere.
+//! TLS on a public address would then be replaced by a proxy without TLS on 127.0.0.1. So the reader refuses a file
+//! that it cannot parse completely.
 
 use super::draft::Severity;
 use super::etcd_variables::{self, PREFIX, Settings};
@@ -34,7 +34,7 @@ const SECTIONS: [(&str, &str); 4] = [
     ("socket-options", "socket-"),
 ];
 
-/// The keys that etcd reads in the two sections for TLS, and ignores at the top level.
+/// The keys that etcd reads in the two `*-transport-security` sections of its YAML, and ignores at the top level.
 const TLS_KEYS: [&str; 10] = [
     "allowed-cn",
     "allowed-hostname",

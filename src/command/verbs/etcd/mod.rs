@@ -29,8 +29,8 @@ use options::DoorOptions;
 use std::io;
 use std::sync::Arc;
 
-/// The door's memory budget is divided by this number to estimate the largest write that fits. Large requests get only
-/// a part of the budget, and a JSON request needs several times its size in memory.
+/// The largest write is the door's memory budget divided by this number. Large requests may use half of the budget, and
+/// a JSON request takes four times its size in memory.
 const WRITE_SHARE: usize = 8;
 
 /// Serve the API of etcd from a keyspace, until told to stop

@@ -8,11 +8,11 @@
 //! ```
 //!
 //! With `--wait`, the check is repeated until the cluster is healthy or `--timeout` has passed, and the last result is
-//! printed. Each check has its own timeout, even the last, so that a responsive node is never reported as silent merely
+//! printed. Each check has its own timeout, even the last, so that a responsive node is not reported as silent merely
 //! because the wait was nearly over.
 //!
-//! Founding a new cluster takes longer than the default timeout. So without `--timeout`, the wait is extended while all
-//! endpoints are blank nodes, which belong to no cluster yet. `FOUNDING_TIMEOUT` limits this extension.
+//! Founding a new cluster takes longer than the default timeout. So without `--timeout`, the timeout starts again
+//! whenever a check finds only *blank* nodes, which belong to no cluster yet. That ends after `FOUNDING_TIMEOUT`.
 
 use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{ClusterSnapshot, Overview, Reason, Warning, rows};
@@ -104,7 +104,7 @@ impl Health {
     }
 }
 
-/// How long `--wait` waits for blank nodes to found their cluster. They do that after listening for five seconds.
+/// For how long blank nodes extend the wait. A blank node listens for five seconds before it may found a cluster.
 const FOUNDING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number by which `--wait` divides its total time to get the timeout of one check.

@@ -7,9 +7,11 @@ use margay_engine::codes::Exit;
 use margay_node::monitor::table::{INFO, MACHINE, METRICS, Metric, Source};
 use serde_json::{Value, json};
 
-/// The number of panels side by side. `WIDTH` and `HEIGHT` are the size of a panel, in units of Grafana's grid.
+/// The number of panels side by side.
 const COLUMNS: usize = 3;
+/// The width of a panel, in units of Grafana's grid.
 const WIDTH: usize = 8;
+/// The height of a panel, in units of Grafana's grid.
 const HEIGHT: usize = 7;
 
 /// The PromQL selector for the nodes that the viewer has chosen in the dashboard.
@@ -62,8 +64,7 @@ fn variables() -> Value {
     ])
 }
 
-/// The panels for queues. Each has a title, a regular expression for the names of its gauges, the PromQL operator that
-/// aggregates them across nodes, and a unit.
+/// The panels for queues, as `(title, regular expression for the gauge names, PromQL aggregation, unit)`.
 const QUEUE_PANELS: [(&str, &str, &str, &str); 2] = [
     ("Items in queues", "queue_.*_items", "sum", "short"),
     (
@@ -198,7 +199,8 @@ fn targets(metric: &Metric) -> Vec<Value> {
     if metric.labels != ["code"] {
         return vec![target("A", query, "")];
     }
-    // The series of most codes are zero, and would fill the legend. Show only the others, or the sum if all are zero.
+    // The label `code` has many values, and most of their series are zero and would fill the legend. Show only the
+    // nonzero series, or the sum if all are zero.
     let all = format!("sum by (instance) ({query})");
     let shown = format!("{query} > 0 or on (instance) {all}");
     vec![target("A", shown, "")]

@@ -1,8 +1,8 @@
 //! `margay generate systemd --etcd` and `--gateway`: print the systemd unit of a door (etcd proxy) or a gateway (JSON
 //! proxy).
 //!
-//! They take the options of `margay etcd` and `margay gateway`, and refuse what those subcommands would refuse. A
-//! binary without the feature `etcd` has a reduced `DoorOptions`, with only the options that a gateway shares.
+//! The options of `margay etcd` or `margay gateway` are copied into the unit's command line. A binary without the
+//! feature `etcd` has a reduced `DoorOptions`, with only the options that doors and gateways have in common.
 
 use super::client_unit::{ClientCommand, Verb, misused};
 use super::unit::{Account, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name};
@@ -122,6 +122,7 @@ impl ProxyUnit {
     }
 }
 
+/// Fails if `option` is given. `whose` names the kind of unit that the option is meant for.
 fn reject_option(option: Option<&String>, whose: &str) -> Result<(), Failure> {
     option.map_or(Ok(()), |option| {
         Err(misused(format!("`{option}` is for {whose}")))

@@ -5,7 +5,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
+/// The permission bit `r`.
 const READ: u32 = 4;
+/// The permission bit `x`, which allows entering a folder.
 const ENTER: u32 = 1;
 
 /// Prints a warning for each path that `user` cannot read. Considers only the permission bits, and skips a user or a

@@ -11,8 +11,8 @@ use serde_json::json;
 /// older call.
 const ENOSYS: u32 = 38;
 
-/// The allowed system calls, grouped by topic. The last group has those that a container runtime makes between loading
-/// the profile and starting the program.
+/// The allowed system calls, grouped by topic. The last group is for the container runtime, which makes these calls
+/// between loading the profile and starting the program.
 const CALLS: [&str; 8] = [
     "io_uring_setup io_uring_enter io_uring_register",
     "read write readv writev pread64 pwrite64 preadv pwritev preadv2 pwritev2 open openat close close_range lseek \

@@ -129,8 +129,8 @@ fn url(text: &str) -> Result<String, String> {
     url.ok_or_else(|| advice.to_owned())
 }
 
-/// Checks that a folder has Margay's sources, and returns its absolute path. Cargo would resolve a relative path from
-/// the generated project.
+/// Checks that a folder has Margay's sources, and returns its absolute path. A relative path would not work, because
+/// Cargo would resolve it from the folder of the generated project.
 fn sources(text: &str) -> Result<String, String> {
     let folder = fs::canonicalize(text).map_err(|error| error.to_string())?;
     let folder = plain(&folder.to_string_lossy())?;

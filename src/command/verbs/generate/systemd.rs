@@ -1,5 +1,5 @@
-//! `margay generate systemd`: prints the systemd unit of a node. It takes the options of `margay run`, and refuses the
-//! settings that `run` would refuse. `proxy` and `backup` generate the other kinds of units.
+//! `margay generate systemd`: prints the systemd unit of a node. It takes the options of `margay run`, and validates
+//! the resulting settings. The modules `proxy` and `backup` generate the other kinds of units.
 
 use super::backup::BackupUnits;
 use super::proxy::ProxyUnit;
@@ -55,9 +55,13 @@ pub(super) struct Systemd {
 struct Service {
     user: String,
     binary: String,
+    /// The configuration file that `--config` names.
     file: Option<String>,
+    /// The settings from the command line, which the unit's command repeats.
     options: SettingOptions,
+    /// The settings from all sources, each with its source.
     layers: Layers,
+    /// The validated configuration that results from `layers`.
     config: Config,
 }
 
@@ -148,6 +152,7 @@ impl Systemd {
 }
 
 impl Service {
+    /// Returns the unit for `--tune`, which runs `check host --fix-script` before the node starts.
     fn tuning_unit(&self) -> Result<String, Failure> {
         Ok(format!(
             include_str!("tune.service"),

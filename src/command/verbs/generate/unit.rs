@@ -1,4 +1,4 @@
-//! The parts that all generated systemd units share: those of nodes, etcd proxies, JSON gateways and backups.
+//! Helpers that the generators of systemd units share: for nodes, etcd proxies, JSON gateways and backups.
 
 use super::unit_word::word;
 use margay_engine::codes::{Failure, program};

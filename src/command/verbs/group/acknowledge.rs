@@ -1,5 +1,5 @@
-//! `margay group acknowledge`: clears the warnings of `margay health` about data that a replica of a group may have
-//! lost.
+//! `margay group acknowledge`: clears those warnings of `margay health` that say that a replica of a group has diverged
+//! or may have lost data.
 
 use crate::cluster::{ClusterSnapshot, endpoint_failure, node_names, require_known_group};
 use crate::terminal::{Console, Globals, Outcome};

@@ -19,8 +19,9 @@ pub(super) struct KeptReports(pub(super) BTreeMap<NodeId, KeptReport>);
 /// The live entries of a group, as they appear in the JSON output.
 #[derive(Debug, Serialize)]
 pub(super) struct LiveEntries {
-    /// The node whose replica has counted the entries. `index` is the applied index of that replica.
+    /// The node whose replica has counted the entries.
     node: u16,
+    /// The applied index of the replica on `node`.
     index: u64,
     entries: u64,
     bytes: u64,

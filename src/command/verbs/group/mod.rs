@@ -59,10 +59,11 @@ struct Report {
 struct ReportGroup {
     #[serde(flatten)]
     summary: GroupSummary,
-    /// The lag of the slowest member, in entries.
+    /// The greatest known lag of a member, in entries. 0 if no lag is known.
     lag_entries: u64,
     voters: usize,
     voters_present: usize,
+    /// The numbers of the nodes that have a member of the group.
     members: Vec<u16>,
     /// The shard (per-core thread) that runs the group on the leader's node.
     shard: Option<u16>,

@@ -38,8 +38,8 @@ impl Move {
                 node_name(&map, to),
                 node_name(&map, from)
             ),
-            // The cluster cannot distinguish the repetition of a finished move from a move in which the operator has
-            // swapped `--from` and `--to`.
+            // If the operator swaps `--from` and `--to` by mistake, the request looks like the repetition of a finished
+            // move, and succeeds without effect.
             advice: Some(format!(
                 "If you meant the other way: margay group move {group} --from {to} --to {from}"
             )),

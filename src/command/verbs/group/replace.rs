@@ -38,8 +38,9 @@ struct Report {
     address: String,
     /// The progress of the replacement: `possible`, `under-way` or `done`.
     state: &'static str,
-    /// The number of the replica that is being replaced, or null once the replacement is done.
+    /// The number of the replica that is or would be replaced. Null once the replacement is done.
     old: Option<u16>,
+    /// The number of the replica that replaces the old one.
     new: u16,
 }
 

@@ -1,9 +1,11 @@
 //! `margay group show`: shows one Raft group and its members.
 //!
-//! For each member, the output combines the report of the member's own node with the leader's view of that member. It
-//! also says whether the members' *effect chains* agree. An effect chain is a running hash of the results of a
-//! replica's state machine. If the machine can retain log entries as part of its state, the output counts these *kept*
-//! (or *live*) entries too.
+//! For each member, the output combines the report of the member's own node with the leader's view of that member. The
+//! output also has:
+//!
+//! * Whether the members' *effect chains* agree. An effect chain is a running hash of a state machine's results.
+//! * Statistics about *kept* (or *live*) entries. These are log entries that some state machines retain as part of
+//!   their state. Such a machine is *rebuilt* by being given its kept entries again.
 
 use super::effect_chains::{Chains, Verdict};
 use super::kept::{KeptReports, LiveEntries};
@@ -42,6 +44,7 @@ struct Report {
     /// The entries that the group's state machine keeps. Null if the machine cannot keep entries, or no node reports
     /// them.
     live: Option<LiveEntries>,
+    /// The health problems of the group and of its nodes.
     reasons: Vec<Reason>,
 }
 
@@ -60,23 +63,29 @@ struct Member {
     commit: Option<u64>,
     applied: Option<u64>,
     lag_entries: Option<u64>,
+    /// The index of the last entry in the member's log.
     last: Option<u64>,
     durable: Option<u64>,
     /// The highest index that the leader knows to be on the member's disk.
     match_index: Option<u64>,
+    /// The log index of the member's checkpoint.
     checkpoint: Option<u64>,
     /// The time since the leader last heard from the member, in milliseconds.
     silent_ms: Option<u64>,
     chain_index: Option<u64>,
+    /// The hash of the member's effect chain at `chain_index`, in hexadecimal.
     chain: Option<String>,
-    /// The reason why the member's state machine has stopped. Null if the machine is running.
+    /// The reason why the member's state machine does not run: it has stopped, or it is still starting. Null if the
+    /// member reports no such reason.
     stopped: Option<String>,
-    /// While the member's state machine is being rebuilt from its kept entries, the index of the next entry that it is
-    /// given. Otherwise null.
+    /// During a rebuild of the member's state machine, the index of the next kept entry to be given to it. Otherwise
+    /// null.
     rebuilding_at: Option<Index>,
-    /// The kept entries that the member cannot read, and that no other member has sent to it.
+    /// The kept entries that the member cannot read, and that no other member has sent to it. If there are many, only
+    /// the first are listed.
     lost_entries: Vec<Index>,
-    /// The bytes that the log of the member's shard has written for all groups, since the node's process started.
+    /// The bytes written to the log that stores this replica, since the node's process started. The log is shared by
+    /// all groups of a shard (per-core thread), and the number includes them all.
     log_written_bytes: Option<u64>,
     /// The part of `log_written_bytes` that consists of kept entries, which were copied in order to free old log
     /// segments.

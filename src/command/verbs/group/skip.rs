@@ -1,8 +1,8 @@
 //! `margay group skip`: skips the callback whose panic has stopped a group's state machine on all nodes.
 //!
-//! A *callback* is one call into the state machine: for a command, a timer, or the start or end of a session. It is
-//! identified by the index of its log entry and its number within that entry. To skip it, each replica rebuilds its
-//! machine without that callback.
+//! A *callback* is one call into the state machine: for a command, a timer, or the start or end of a session. A
+//! callback is identified by the index of its log entry and its number within that entry. To skip a callback, each
+//! replica rebuilds its machine, and leaves out that call.
 
 use super::kept::KeptReports;
 use crate::cluster::{ClusterSnapshot, ask_leader, node_name, read_map, require_known_group};
@@ -100,8 +100,10 @@ impl Skip {
         Ok(stopped_at.map_or(Exit::Done, |_| Exit::ConditionFalse))
     }
 
-    /// Adds the nodes that are still rebuilding their machine to `unsure`, the nodes that have not confirmed the panic.
-    /// To the leader, such a machine looks stopped, although it has not reached the panicking entry yet.
+    /// Extends `unsure`, the list of nodes that have not confirmed the panic, by the nodes that are still rebuilding
+    /// their machine. To the leader, such a machine looks stopped, although it has not reached the panicking entry yet.
+    ///
+    /// Does nothing unless `--yes` is given without `--force`, and `unsure` is empty so far.
     fn with_rebuilds(&self, mut state: SkipState, globals: &Globals) -> Result<SkipState, Failure> {
         if let SkipState::Panicked { unsure, .. } = &mut state
             && self.yes

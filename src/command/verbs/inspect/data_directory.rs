@@ -1,8 +1,10 @@
 //! Opens the data directory of a stopped node for reading, and loads its manifests.
 //!
 //! The node's manifest has the node's identity and lists its logs. Each log has its own manifest, which lists the log's
-//! segment files. Every manifest is stored in two copies. Damaged manifests are recorded rather than treated as errors,
-//! so that `inspect` can show them.
+//! segment files. Damaged manifests are recorded rather than treated as errors, so that `inspect` can show them.
+//!
+//! Every manifest is stored in two copies, each with a write counter. The *valid* copy is the intact one with the
+//! greater counter.
 
 use super::file_states::FileStates;
 use super::read_only_disk::{ReadOnlyDisk, run};
@@ -41,8 +43,8 @@ pub(super) struct DataDirectory {
 /// One log in the data directory.
 pub(super) struct LogDirectory {
     pub(super) id: u32,
-    /// The node's placement epoch (a counter for changes of its shard count) when the log was created. `None` if the
-    /// node's manifest is unusable.
+    /// The node's placement epoch when the log was created. That epoch counts changes of the node's number of shards
+    /// (per-core threads). `None` if the node's manifest is unusable.
     pub(super) placement_epoch: Option<u64>,
     /// The path of the log's folder.
     pub(super) path: PathBuf,
@@ -54,7 +56,7 @@ pub(super) struct LogDirectory {
 pub(super) struct FoundManifest<T> {
     /// The copies, as they are on disk.
     pub(super) copies: [FoundCopy; 2],
-    /// Whether both copies are identical. If they are not, the node's next start writes the valid copy to both files.
+    /// Whether both copies are intact and identical.
     pub(super) agree: bool,
     /// The write counter of the valid copy, or 0 if neither copy is valid.
     pub(super) counter: u64,
@@ -158,8 +160,8 @@ impl DataDirectory {
         })
     }
 
-    /// Returns the first line of the output, which names the directory, the node, its cluster, and its incarnation (the
-    /// identity of the data directory).
+    /// Returns the first line of the output. It names the directory, the node, the cluster, and the *incarnation*,
+    /// which is the random id of the data directory.
     pub(super) fn title(&self) -> String {
         let who = match &self.node.content {
             Ok(node) if node.cluster.is_zero() => {

@@ -1,9 +1,10 @@
-//! `margay inspect log`: prints the batches and records of all logs of a node, in the order in which they were written.
-//! A *batch* is one durable write to a log, and contains records of any of the log's groups.
+//! `margay inspect log`: prints each log of a node, with its batches and records in the order in which they were
+//! written. A *batch* is one durable write to a log. Several Raft groups share a log, so a batch may contain records of
+//! any of them.
 //!
 //! Each batch is read and printed before the next, so even a large log needs little memory. The output marks damaged
-//! batches, and the unacknowledged batches at the end that a start of the node would discard. `inspect verify` reports
-//! whether the damage affects any group.
+//! batches. It also marks the unacknowledged batches at the end of a log, which a start of the node would discard.
+//! `inspect verify` reports whether the damage affects any group.
 
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
@@ -126,8 +127,8 @@ fn print_log<W: Write>(
         let records = read.as_ref().map(|read| rows(slot, read));
         let mut records = records.unwrap_or_default();
         records.retain(|record| selection.includes(record));
-        // If the batch's list of records is unreadable, the batch may contain records of any group. Show it regardless
-        // of the selection.
+        // If the batch's *directory* (its list of records) is unreadable, the batch may contain records of any group.
+        // Show it regardless of the selection.
         let may_hide = read.as_ref().is_none_or(|read| !read.directory_is_good);
         if selection.includes_all() || !records.is_empty() || may_hide {
             printer.batch(&batch(slot, read.as_ref()), &records)?;

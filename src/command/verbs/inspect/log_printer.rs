@@ -1,8 +1,8 @@
 //! Writes the output of `inspect log`, either as a table or as a single JSON object.
 //!
-//! A log can be too large to format in memory, so the output is written one batch (one durable write of the log) at a
-//! time. The table therefore has fixed column widths, and the JSON lists are opened and closed by hand. The methods of
-//! `LogPrinter` are called in this order:
+//! A log consists of *batches*, each of which is one durable write of several records. A log can be too large to format
+//! in memory, so the output is written one batch at a time. The table therefore has fixed column widths, and the JSON
+//! lists are opened and closed by hand. The methods of `LogPrinter` are called in this order:
 //!
 //! ```text
 //!   begin ── begin_log ── batch, batch, ... ── end_log ── ... ── end
@@ -87,22 +87,25 @@ impl LogHead {
 /// The fields of a batch, without its records.
 #[derive(Serialize)]
 pub(super) struct BatchRow {
+    /// The sequence number of the batch.
     pub(super) batch: u64,
+    /// The number of the segment (log file) that contains the batch.
     pub(super) segment: Option<u32>,
     pub(super) offset: Option<u32>,
     pub(super) bytes: Option<u32>,
     pub(super) state: &'static str,
+    /// The recovery epoch of the batch, which rises with each restart of the node.
     pub(super) epoch: Option<u64>,
-    /// All batches up to this one were durable when this batch was written.
+    /// The number of a batch: all batches up to that number were durable when this batch was written.
     pub(super) durable: Option<u64>,
     pub(super) reason: Option<&'static str>,
     pub(super) witness: Option<WitnessView>,
 }
 
-/// The state of a batch's *witness*, the record that describes earlier batches which have become durable. `of_batches`
-/// is the number of batches that it describes.
+/// The state of a batch's *witness*, the record that describes earlier batches which have become durable.
 #[derive(Serialize)]
 pub(super) struct WitnessView {
+    /// The number of batches that the witness describes.
     of_batches: usize,
     is_damaged: bool,
 }
@@ -137,7 +140,7 @@ pub(super) struct RecordRow {
     log_time_ns: Option<u64>,
     checksum: &'static str,
     detail: String,
-    /// For a record that holds relocated copies of entries: the indexes of the intact copies.
+    /// For a record that holds entries which were copied here from an older segment: the indexes of the intact copies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     copies: Vec<Index>,
 }
@@ -249,7 +252,9 @@ fn detail(content: &Content) -> String {
 pub(super) struct LogPrinter<W: Write> {
     out: W,
     form: Output,
+    /// The number of logs written so far. Counted only for JSON.
     logs: usize,
+    /// The number of batches of the current log written so far.
     batches: usize,
 }
 

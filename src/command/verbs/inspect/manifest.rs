@@ -27,7 +27,7 @@ struct Report {
     manifest: CopiesView,
     /// The content of the node's manifest. Null if neither copy of it can be used.
     node: Option<NodeView>,
-    /// The node's copy of the table of nodes. Null until the nodes of the cluster have changed.
+    /// The node's copy of the cluster's table of nodes. Null if the directory has no files for that table.
     nodes: Option<TableView>,
     logs: Vec<LogView>,
     unlisted_logs: Vec<u32>,
@@ -37,15 +37,21 @@ struct Report {
 /// to no cluster.
 #[derive(Serialize)]
 struct NodeView {
+    /// The random id that the data directory got when it was formatted.
     incarnation: String,
     cluster: Option<String>,
     cluster_name: Option<String>,
     node: Option<u16>,
+    /// The number of nodes with which the cluster was formed.
     founders: u16,
     shard_count: u16,
+    /// A counter for changes of `shard_count`.
     placement_epoch: u64,
+    /// The random id of the process run that wrote the manifest. Null if the node was never started.
     process_life: Option<String>,
+    /// The election timeout with which the node starts, in ticks. 0 means the default.
     honoured_election_ticks: u32,
+    /// The log index of group 0 (the metadata group) up to which the node has created the requested replicas.
     created_up_to: u64,
 }
 

@@ -21,10 +21,15 @@ pub(super) struct CopiesView {
 #[derive(Serialize)]
 struct CopyView {
     file: String,
-    /// `good` if both copies agree. Otherwise `counts` for the copy that a start would use, `stale` for an intact copy
-    /// that it would not use, `damaged`, or `absent`.
+    /// One of:
+    ///
+    /// * `good`: both copies agree.
+    /// * `counts`: the copies differ, and a start of the node would use this one.
+    /// * `stale`: the copy is intact, but a start would use the other one.
+    /// * `damaged` or `absent`.
     state: &'static str,
     format: Option<u16>,
+    /// The write counter, which shows which copy is newer.
     counter: Option<u64>,
     reason: Option<String>,
 }

@@ -1,5 +1,5 @@
 //! `margay inspect`: shows the content of a stopped node's data directory. It needs no network and writes nothing: it
-//! makes no repairs, takes no lock, and sets no timestamps.
+//! makes no repairs, and takes no lock.
 //!
 //! ```text
 //!   --data ──> data_directory ──┬──> manifest   the node's identity, and the segment files of each log

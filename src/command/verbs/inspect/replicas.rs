@@ -41,7 +41,8 @@ impl StoppedNode {
         self.0.title()
     }
 
-    /// Returns the id of the node's cluster, or zero if the node's manifest is damaged.
+    /// Returns the id of the node's cluster. Returns zero if the node belongs to no cluster, or if its manifest is
+    /// damaged.
     pub(crate) fn cluster(&self) -> ClusterId {
         self.0
             .node
@@ -122,6 +123,7 @@ impl FoundReplica<'_, '_> {
         }
     }
 
+    /// Reads `length` bytes at `offset` of the segment (log file) `number`. Returns no bytes if they are not available.
     fn bytes(&mut self, number: u32, offset: u32, length: u32) -> &[u8] {
         let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
         let skipped = offset % unit;

@@ -17,9 +17,11 @@ pub(super) struct TableView {
 #[derive(Serialize)]
 struct RowView {
     node: u16,
+    /// The random id of the node's data directory.
     incarnation: String,
     address: String,
     zone: String,
+    /// The node's membership state, such as `active` or `leaving`.
     life: String,
     /// The reason why this node is no longer part of the cluster. Null if it still is.
     end: Option<String>,

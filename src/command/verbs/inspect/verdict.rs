@@ -32,7 +32,8 @@ pub(super) struct LogView {
     /// The number of batches after the end of the log. They were never acknowledged, and a start discards them.
     cut_batches: usize,
     next_batch: Option<u64>,
-    /// The number of damaged batches whose records could not be identified.
+    /// The number of damaged or lost batches whose records could not be identified. More batches may be lost if the
+    /// newest segment is missing.
     pub(super) unnamed_batches: usize,
     /// The reason why the log cannot be read, or null if it can.
     error: Option<String>,
@@ -65,12 +66,14 @@ pub(super) struct GroupView {
     machine: Option<String>,
     term: u32,
     voted_for: Option<u16>,
-    /// The replica has the entries after this index, up to `last_index`.
+    /// The index just before the first entry of the replica's log.
     floor: u64,
     last_index: u64,
     last_term: u32,
     checkpoint: Option<CheckpointView>,
+    /// Whether log recovery finds the replica undamaged, so that it can take part in its group.
     pub(super) serves: bool,
+    /// The reason why the replica counts as damaged. Null if `serves` is set.
     reason: Option<String>,
     /// The reason why this binary cannot run the group, or null if no such reason was found.
     pub(super) refused: Option<String>,
@@ -165,7 +168,7 @@ impl LogView {
         }
     }
 
-    /// Returns whether the log is undamaged, and has everything that was ever acknowledged.
+    /// Returns whether no damage was found: neither in the log, nor in a replica, its checkpoint or its kept entries.
     pub(super) fn is_clean(&self) -> bool {
         let is_intact = |group: &GroupView| {
             group.serves && group.has_intact_checkpoint() && group.lacking_entries.is_empty()

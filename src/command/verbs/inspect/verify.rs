@@ -1,12 +1,13 @@
-//! `margay inspect verify`: reads everything that a start of the node would read, and reports what that start would do.
+//! `margay inspect verify`: reads the manifests and logs of a stopped node, and reports what a start of the node would
+//! do with them.
 //!
 //! ```text
 //!   no damage                 exit 0    unacknowledged batches at the end of a log do not count as damage
 //!   something is damaged      exit 10   reported by location and by group, with the consequences for a start
 //! ```
 //!
-//! The results match those of a real start, because the same code reads the same bytes and creates the state machines.
-//! A group that this binary cannot run is not damaged, but is also reported with exit code 10. Free disk space is not
+//! To match a real start, it uses the server's own recovery code to read the logs, and creates the state machines. A
+//! group that this binary cannot run is not damaged, but is also reported with exit code 10. Free disk space is not
 //! checked.
 
 use super::data_directory::{DataDirectory, LogDirectory};
@@ -31,8 +32,10 @@ use margay_types::GroupId;
 use serde::Serialize;
 use std::collections::VecDeque;
 
-/// The reason why this binary cannot run an undamaged group, if there is any, and the group's *kept entries*. These are
-/// the log entries that the state machine keeps as part of its checkpointed state.
+/// The result of trying to create a group's state machine, as a pair:
+///
+/// * The reason why this binary cannot run the group, or `None` if no reason was found.
+/// * The group's *kept entries*: the log entries that the machine keeps as part of its checkpointed state.
 type TrialResult = (Option<String>, Vec<EntryId>);
 
 /// A function that tries to create the state machine of a group, from the group's creation record or from the chunks of

@@ -22,8 +22,8 @@ use std::ffi::OsString;
 
 /// The approximate memory use of a replica that has no data.
 const EMPTY_GROUP_BYTES: u64 = 12 << 10;
-/// `require_capacity` skips its check for fewer groups than this. A node reacts to its memory use at several
-/// watermarks, and so few empty groups take less memory than the gap between any two of those watermarks.
+/// `require_capacity` skips its check for fewer groups than this, because so few empty groups need little memory: less
+/// than the gap between two of the thresholds at which a node reacts to its memory use.
 const GROUPS_UNCHECKED_MAX: u32 = 32;
 
 /// Create a keyspace; safe to repeat
@@ -69,6 +69,7 @@ pub(super) struct Create {
 /// The JSON output.
 #[derive(Serialize)]
 struct CreateReport {
+    /// Whether the keyspace existed already, so that nothing was created.
     existed: bool,
     /// Whether the keyspace's keys are spread over its groups.
     spread: bool,
@@ -99,7 +100,7 @@ impl Create {
             },
             options: options.bytes.clone(),
             groups: self.groups,
-            // 0 selects the default. It depends on the number of nodes, so only the cluster can choose it.
+            // 0 selects the default number of replicas. That depends on the number of nodes, so the cluster chooses it.
             replicas: self.replicas.unwrap_or(0),
         };
         options.check(console, request.machine_version)?;
@@ -168,8 +169,8 @@ impl Create {
 
     /// Checks that the nodes have enough memory and disk space for the new groups.
     ///
-    /// The nodes themselves would accept any number of groups, because keyspaces are created through group 0 (the
-    /// metadata group), which is exempt from their memory watermarks.
+    /// A node that is short of memory would not refuse the request itself. Keyspaces are created through group 0 (the
+    /// metadata group), which is exempt from the node's memory thresholds.
     fn require_capacity(&self, map: &Map) -> Result<(), Failure> {
         if self.groups < GROUPS_UNCHECKED_MAX || map.keyspaces.iter().any(|it| it.name == self.name)
         {
@@ -219,6 +220,7 @@ impl Create {
         })
     }
 
+    /// Returns the failure for a feature `what` that needs newer *rules* (a newer cluster version) than those in force.
     fn rules_needed(&self, what: &str, rules: Rules) -> Failure {
         refused::keyspace(&self.name)
             .because(format!(

@@ -37,9 +37,10 @@ struct Report {
     deleted: bool,
     /// Null if the keyspace did not exist.
     keyspace: Option<ReportKeyspace>,
-    /// The approximate number of log entries that the keyspace's groups had written. This field and `sessions` (the
-    /// number of open sessions) are null if any group has no replica on a node that answered.
+    /// The approximate number of log entries that the keyspace's groups had written. Null if, for some group, no node
+    /// with a replica answered.
     entries: Option<u64>,
+    /// The number of open sessions. Null whenever `entries` is.
     sessions: Option<u64>,
     /// The nodes that are not known to have removed their replicas.
     pending_nodes: Vec<PendingNode>,

@@ -17,8 +17,8 @@ pub(super) fn of_pairs(
 ) -> Result<Vec<u8>, Failure> {
     let value = |(name, text): &(&str, &str)| {
         let value = match serde_json::from_str(text) {
-            // Prefer the JSON value, and use a string if only that fits the schema. `name=5` and `name=true` may be
-            // meant as text, and a very large number must be passed as a string.
+            // Use the text as JSON, unless it fits the schema only as a string. `name=5` and `name=true` may be meant
+            // as text, and a very large number must be passed as a string.
             Ok(value) if fits(description, name, &value) => value,
             Ok(value) if !fits(description, name, &Value::from(*text)) => value,
             Ok(_) | Err(_) => Value::from(*text),
@@ -117,6 +117,7 @@ fn json_of(value: toml::Value) -> Value {
     }
 }
 
+/// Returns whether the schema accepts `value` for the option `name`.
 fn fits(description: &Description, name: &str, value: &Value) -> bool {
     let given = Map::from_iter([(name.to_owned(), value.clone())]);
     description.encode_options(&given.into()).is_ok()

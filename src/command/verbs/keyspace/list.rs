@@ -15,6 +15,7 @@ pub(super) struct List {}
 /// The JSON output.
 #[derive(Serialize)]
 struct ListReport {
+    /// The log index of the cluster's metadata group at which the list was read.
     index: u64,
     keyspaces: Vec<ReportKeyspace>,
 }

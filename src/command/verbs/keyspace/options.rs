@@ -18,9 +18,10 @@ use std::path::Path;
 pub(super) struct EncodedOptions {
     /// The encoded options. Empty if the user has given none.
     pub(super) bytes: Vec<u8>,
-    /// The machine version for which this binary has encoded the options. `None` for built-in machines, and if this
-    /// binary has not encoded the options.
+    /// The machine version whose schema was used to encode the options. `None` if no schema was used, or if a file was
+    /// given for a built-in machine.
     version: Option<u32>,
+    /// A warning that a file looks like text, but was taken as encoded bytes.
     warning: Option<String>,
 }
 

@@ -30,12 +30,13 @@ pub(super) struct OptionsUpdate<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) map: &'a Map,
     pub(super) keyspace: &'a Keyspace,
+    /// The `--options` arguments, as the operator has typed them.
     pub(super) typed: &'a [OsString],
 }
 
 impl OptionsUpdate<'_> {
-    /// Changes the options, and returns the number of groups that needed a change. All these groups first check the
-    /// change in a dry run, and none is changed if any refuses. With `is_plan`, only the dry run takes place.
+    /// Changes the options, and returns the number of groups that needed a change. These groups first check the change
+    /// in a dry run, and no group is changed if that fails. With `is_plan`, only the dry run takes place.
     ///
     /// # Errors
     /// Fails if the options are not valid for the machine, if the machine refuses the change, or if a group does not
@@ -195,6 +196,7 @@ pub(super) fn ask(
     }
 }
 
+/// Sends the change to a group, again and again, until the new options are in force there.
 fn carry_out(
     globals: &Globals,
     map: &Map,

@@ -55,7 +55,7 @@ struct Report {
 #[derive(Serialize)]
 struct ReportGroup {
     group: u32,
-    /// How many of the 16,384 slots the group has. The hash of a key determines its slot.
+    /// The number of slots that the group has. Keys are hashed into 16,384 slots, and each slot belongs to one group.
     slot_count: u32,
     slot_ranges: Vec<SlotRange>,
     state: &'static str,
@@ -123,8 +123,8 @@ impl Show {
         Ok(Exit::Done)
     }
 
-    /// Fetches the names that identify the type of the keyspace's state machine. Only a group of the keyspace knows
-    /// them, so this connects as a client.
+    /// Fetches the names by which the keyspace's state machine is identified. They come from a group of the keyspace,
+    /// so this function connects as a client.
     fn machine_names(&self, endpoints: &[String], deadline: Deadline) -> Option<MachineNames> {
         let left = || deadline.left().unwrap_or_default();
         let client = Client::connect_with(&endpoints.join(","), Options::default(), left()).ok()?;

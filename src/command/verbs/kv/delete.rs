@@ -16,8 +16,8 @@ use margay_resources::map::{self, CompareAndDelete, ComparedDelete, List, Map};
 use serde::Serialize;
 use std::time::Duration;
 
-/// The number of keys of a prefix whose deletions are in flight at once. It is a quarter of the number of events that a
-/// watcher may have pending.
+/// The number of keys in a page. Their deletions are in flight at once, and may each cause an event for a watcher. The
+/// number is a quarter of `PENDING_EVENTS_MAX`, beyond which a session's events are dropped.
 const PAGE_KEYS: u32 = 256;
 
 /// Delete a key, if it is there
@@ -65,10 +65,11 @@ struct Report {
 /// The result of a deletion: `((number of deleted keys, version of the key), token)`.
 type DeleteResult = ((u64, Option<u64>), Option<String>);
 
-/// The progress of deleting a prefix. Once `has_sent` is set, some keys may have been deleted.
+/// The progress of deleting a prefix.
 #[derive(Default)]
 struct Progress {
     deleted_count: u64,
+    /// Whether a deletion was sent, so that some keys may be gone even after a failure.
     has_sent: bool,
 }
 

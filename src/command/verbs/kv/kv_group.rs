@@ -25,8 +25,8 @@ pub(super) struct KvGroup {
     pub(super) session: Session<Kv>,
     pub(super) endpoints: Vec<String>,
     pub(super) name: String,
-    /// Whether version 3 of the machine is active. Requests are then sent as the owner of the keyspace, whom the
-    /// permissions of its users do not restrict.
+    /// Whether the group runs at least version 3 of the machine, which has users and permissions. Requests are then
+    /// wrapped in `As(Caller::Owner, ..)`, so that no permissions restrict them.
     pub(super) supports_callers: OnceCell<bool>,
 }
 
@@ -34,6 +34,7 @@ pub(super) struct KvGroup {
 pub(super) struct KeyEntry {
     pub(super) key: Vec<u8>,
     pub(super) version: u64,
+    /// The length of the complete value.
     pub(super) value_bytes: u64,
     /// The value. It is truncated or empty if the request limited its length.
     pub(super) value: Vec<u8>,
@@ -59,8 +60,9 @@ pub(super) struct ChangeResult {
 impl KvGroup {
     /// Runs a query, and passes its decoded answer to `read`.
     ///
-    /// The query is sent in a session. If an operator has recovered the group by force, the machine learns of that when
-    /// the session is opened. So the query never reads the state from before the recovery.
+    /// The query is sent in a session, for the case that an operator has forced the group to continue without its
+    /// quorum. The machine learns of such a recovery when the session is opened, so the query does not read the state
+    /// from before it.
     pub(super) fn ask<Q: Query<Kv> + Copy, T>(
         &self,
         query: &Q,
@@ -231,7 +233,8 @@ impl KvGroup {
     }
 
     /// Deletes all keys with a prefix in one revision, and adds their number to `count`. An older version of the
-    /// machine refuses that for too many keys. Pages of keys are then deleted first, until the rest is small enough.
+    /// machine refuses that for too many keys. In that case, the keys are deleted page by page, until the rest fits
+    /// into one revision.
     pub(super) fn delete_prefix(&self, prefix: &[u8], count: &mut u64) -> Result<(), Failure> {
         let mut range = Range::new(Keys::Prefix(prefix));
         range.pairs_max = 0;
@@ -274,9 +277,9 @@ impl KvGroup {
         self.call(&Listen(true)).ok().map(|_| events)
     }
 
-    /// Commits a transaction, and splits it over several commands if it is too large for one. `margay kv put` accepts
-    /// any value that fits into one command of a `map`. The largest of them need splitting here, because a transaction
-    /// has more overhead.
+    /// Commits a transaction, and splits it over several commands if it is too large for one. That can happen with a
+    /// single put: `margay kv put` accepts values up to the limit of the machine `map`, whose commands have less
+    /// overhead than a transaction.
     fn commit(&self, txn: &Txn<'_>) -> Result<Result<Committed, Refused>, Failure> {
         if self.supports_callers()? {
             return self.commit_as_owner(txn.clone().into());

@@ -166,8 +166,8 @@ impl List {
         table(&header[..shown], rows)
     }
 
-    /// Formats as much of a value as fits into the table. A truncated value ends with `\..`, which never ends the
-    /// escaped form of a complete value.
+    /// Formats as much of a value as fits into the table. A truncated value ends with `\..`. That is unambiguous,
+    /// because `\.` is not one of the escapes.
     fn beginning(&self, entry: &KeyEntry) -> String {
         let mut shown = entry.value.as_slice();
         loop {

@@ -176,7 +176,7 @@ impl Put {
                 .encode(&mut empty);
             }
         }
-        // The encoded length of a large value takes two more bytes than the length of the empty value.
+        // A value is encoded with its length, which takes two more bytes for a large value than for the empty one.
         COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES - (empty.len() - key.len() + 2)
     }
 

@@ -36,8 +36,10 @@ pub(super) struct Store {
     handle: Handle,
     endpoints: Vec<String>,
     name: String,
+    /// The mapping from keys to groups.
     slots: Slots,
     timeout: Duration,
+    /// The deadline for the next requests. `renew` sets it to `timeout` from now.
     deadline: Deadline,
 }
 
@@ -177,7 +179,7 @@ impl Store {
         ))
     }
 
-    /// Returns a token that covers all writes so far, if the user wants one.
+    /// Returns a token that covers this client's completed writes, if the user wants one.
     ///
     /// # Errors
     /// Fails if a group does not answer, or if its version is too old for tokens.

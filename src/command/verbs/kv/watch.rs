@@ -20,8 +20,8 @@ use std::time::Duration;
 /// The interval between two checks whether the standard output still has a reader.
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// With the machine `kv`, the number of `POLL_PAUSE` intervals without an event after which the watch queries for
-/// changes anyway. They add up to one second.
+/// With the machine `kv`, the watch queries for changes even if no event arrives, after this many `POLL_PAUSE`
+/// intervals (one second in total).
 const POLLS_MAX: usize = 5;
 
 /// Print the changes of a key as they happen

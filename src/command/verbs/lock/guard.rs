@@ -30,8 +30,8 @@ use std::os::fd::OwnedFd;
 use std::process::Command;
 use std::time::Duration;
 
-/// Allows the command to run until the time in the message, on the clock of `now_ns`. The first such message also
-/// carries the command's standard input.
+/// Allows the command to run until the time in the message, on the clock of `now_ns`. The first `ALLOW` also carries
+/// the command's standard input.
 pub(super) const ALLOW: u8 = 1;
 /// Reports that the guard is ready. The message has the guard's process id, as `/proc` shows it.
 pub(super) const READY: u8 = 2;
@@ -71,8 +71,8 @@ pub(super) fn run(words: &[OsString]) -> io::Result<()> {
         channel.send(EXPIRED, 0, None);
         return Ok(());
     }
-    // These signals reached the process group before the command existed. The witness (the helper that detects signals
-    // to the whole group) has seen them, so `margay lock` assumes that the command got them. They are forwarded below.
+    // These signals reached the process group before the command existed, so the command has missed them. `margay lock`
+    // does not forward a signal that went to the whole group, so the guard forwards them below.
     let missed = signals.take_all();
     let command = match spawn(words, input) {
         Ok(command) => command,

@@ -48,13 +48,16 @@ pub(crate) struct Job {
     guard: Subprocess,
     guard_state: GuardState,
     witness: Witness,
+    /// The process that controls the job, which is the current process.
     this: Process,
     /// The descendants of the guard; `None` until the guard is ready.
     guarded: Option<ProcessTree>,
-    /// The new descendants of this process, which adopts the job's processes if the guard is killed.
+    /// The descendants of this process, except those that existed before the job. If the guard is killed, this process
+    /// adopts the job's processes, and finds them here.
     adopted: ProcessTree,
     /// The command's standard input; `None` to pass on the standard input of this process.
     input: Option<OwnedFd>,
+    /// The latest deadline that was sent to the guard, or 0 if none was.
     until_ns: u64,
     stage: Stage,
 }
@@ -80,6 +83,7 @@ pub(crate) struct GuardState {
     pub(crate) has_expired: bool,
     /// The guard's exit status, once it has exited. Success means that no process of the job is left.
     pub(crate) end: Option<ExitStatus>,
+    /// The process id of the command, once it has started.
     command: Option<u64>,
 }
 
@@ -151,9 +155,9 @@ impl Job {
         }
     }
 
-    /// Forwards signals that this process has received to the processes of the job, except for daemons. Skips a process
-    /// that already got the signal as a member of the process group. Returns the ids of the processes that this user
-    /// may not signal.
+    /// Forwards signals that this process has received to the processes that `attached` returns. Skips a process that
+    /// already got the signal as a member of the process group. Returns the ids of the processes to which this user may
+    /// not send the last of the signals.
     pub(crate) fn pass_on(&mut self, signals: &[Signal], caught: &Signals) -> Vec<u64> {
         let (seen, mut attached) = (self.witness.take_seen(caught), self.attached());
         // Signal witnesses first, because a nested `margay lock` queries its witness as soon as it receives a signal.
@@ -182,8 +186,8 @@ impl Job {
         wake_with(Signal::TERM, &self.members())
     }
 
-    /// Returns the processes of the job, except for daemons, which are descendants of the command in sessions of their
-    /// own.
+    /// Returns the processes of the job, except for daemons. A *daemon* is a descendant that is neither in the session
+    /// of this process, nor in a session that the command itself leads.
     pub(crate) fn attached(&self) -> Vec<Process> {
         let sessions = [Some(self.this.session), self.guard_state.command];
         let mut members = self.members();

@@ -17,6 +17,7 @@ struct Row {
     name: String,
     /// The holder's session, in the form `GROUP/SESSION` that `margay session` uses.
     session: String,
+    /// The fencing token of the grant.
     fence: u64,
     /// The time since the lock was granted; null if that happened before version 2 of the state machine `lock`.
     age_ms: Option<u64>,

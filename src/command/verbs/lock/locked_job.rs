@@ -21,7 +21,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-/// How long the descendants of a command that was signalled to end may outlive it, before they are killed.
+/// After a command has ended on request, its descendants get this much time to end too, before they are killed.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// The reason that is shown when the lock counts as lost because the cluster has not confirmed it in time.
@@ -37,10 +37,11 @@ pub(super) enum JobOutcome {
     /// This signal arrived before the command was started.
     Interrupted(Signal),
     NotRunnable(io::Error),
-    /// The job has lost its lock or its guard, which is the helper process that enforces the lock's deadline. `why`
-    /// gives the reason, and `command` describes what happened to the command.
+    /// The job has lost its lock or its guard, which is the helper process that enforces the lock's deadline.
     Lost {
+        /// The reason for the loss.
         why: String,
+        /// A description of what happened to the command.
         command: String,
     },
     /// Like `Lost`, but the job could not be killed, and is still running.
@@ -57,9 +58,11 @@ pub(super) struct LockedJob<'a> {
     job: Job,
     /// The most recent signal that asked for the command to end.
     interruption: Option<Signal>,
+    /// Whether the job was sent SIGTERM because the lock is in doubt.
     is_terminated: bool,
     /// The end of the `GRACE` period, which begins when the command ends.
     grace: Option<Deadline>,
+    /// Whether the warning about descendants that cannot be killed was printed.
     has_warned: bool,
 }
 

@@ -39,8 +39,8 @@ use subprocess::Role;
 /// How long to wait for the release of the lock. A lock that has not been released by then expires with its session.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long to wait for the session to close when the lock is not held. This is short, because it adds to the time of
-/// `--wait`.
+/// How long to wait for the session to close when the lock is not held. The timeout is short, because it adds to the
+/// time of `--wait`.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Shells report a death by a signal as an exit code of this number plus the signal's number.
@@ -197,7 +197,8 @@ impl Lock {
         Ok((client, locks))
     }
 
-    /// Exits this process with the status of the command. Returns a failure instead if the lock was lost.
+    /// Exits this process with the status of the command. Returns a failure instead if the job lost its lock or its
+    /// guard.
     fn exit(&self, console: &Console, end: JobOutcome, interruption: Option<Signal>) -> Outcome {
         let (code, signal) = match end {
             JobOutcome::Ran(status) => (status.code(), status.signal()),
@@ -230,9 +231,13 @@ impl Lock {
 }
 
 impl LockRun<'_> {
-    /// Waits for the lock, and returns it in `Continue`. Returns `Break(Some(signal))` if a signal has ended the wait,
-    /// and `Break(None)` if the lock was not granted because another client holds it. `deadline` limits only the wait
-    /// for the cluster's first answer.
+    /// Waits for the lock. Returns:
+    ///
+    /// * `Continue(lock)` if the lock was granted.
+    /// * `Break(Some(signal))` if a signal has ended the wait.
+    /// * `Break(None)` if the lock was not granted because another client holds it.
+    ///
+    /// `deadline` limits only the wait for the cluster's first answer.
     fn acquire(
         &self,
         locks: Keyspace<Locks>,
@@ -286,8 +291,8 @@ impl LockRun<'_> {
         }
     }
 
-    /// Runs the command, and then releases the lock. Returns the job's outcome, and the signal that asked for it to
-    /// end, if any.
+    /// Runs the command, and then releases the lock, unless the job could not be killed. Returns the job's outcome, and
+    /// the signal that asked for the job to end, if any.
     fn hold(&self, lock: LockGuard) -> (JobOutcome, Option<Signal>) {
         let held = Deadline::after(self.lock.hold.unwrap_or_default());
         let variables = [

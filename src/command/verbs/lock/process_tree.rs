@@ -21,9 +21,11 @@ pub(super) struct ProcessTree {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
     pub(super) id: u64,
+    /// The id of the process group.
     pub(super) group: u64,
     pub(super) session: u64,
     parent: u64,
+    /// The start time, which distinguishes the process from a later one with the same id.
     start_ticks: u64,
     has_ended: bool,
 }

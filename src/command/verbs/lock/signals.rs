@@ -31,6 +31,7 @@ impl Signals {
         Self(caught)
     }
 
+    /// Returns one pending signal, and clears its flag.
     pub(crate) fn take(&self) -> Option<Signal> {
         let received = self
             .0
@@ -48,6 +49,7 @@ impl Signals {
         received.map(|(signal, _)| *signal)
     }
 
+    /// Returns all pending signals, and clears their flags.
     pub(crate) fn take_all(&self) -> Vec<Signal> {
         let received = self
             .0

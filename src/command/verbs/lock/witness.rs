@@ -23,8 +23,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Witness {
     subprocess: Subprocess,
     query_number: u8,
-    /// The signals that the witness reported in its last answer, and that were still pending in this process at that
-    /// time.
+    /// The signals that the witness reported in its last answer, although this process had not handled them yet.
     early: SignalSet,
 }
 
@@ -52,7 +51,7 @@ impl Witness {
     }
 
     /// Returns the signals that the witness has received since the last call. A signal that is still pending in
-    /// `caught` is returned by the next call too, because the caller will only forward it then.
+    /// `caught` is returned by the next call too, because only then does the caller decide whether to forward it.
     pub(super) fn take_seen(&mut self, caught: &Signals) -> SignalSet {
         let reported = self.ask();
         let waiting = caught.waiting().fold(0, |all, it| all | 1 << it.as_raw());

@@ -185,8 +185,8 @@ fn read(path: &Path) -> Result<BTreeSet<SavedTypes>, Failure> {
 
 /// Returns the types that the cluster's nodes have for the machines of its keyspaces.
 ///
-/// A node may already have the types of this binary, and be unable to run a group with them. Comparing with that node
-/// would find no difference, so this case is added to `breaks` directly.
+/// Also adds to `breaks` if a node already has the types of this binary, and reports that it cannot run a group with
+/// them. A comparison with that node's types would find no difference, and so would miss the problem.
 fn ask(
     globals: &Globals,
     registry: &Registry,

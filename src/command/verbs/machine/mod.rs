@@ -42,6 +42,7 @@ struct Row {
     version: u32,
     /// Whether the machine has a description of its types, which `call`, `query`, `listen` and the JSON gateway need.
     described: bool,
+    /// Whether the machine comes with Margay, as opposed to being the application's own.
     ready: bool,
 }
 

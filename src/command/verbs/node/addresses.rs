@@ -9,8 +9,8 @@
 //!   --all      identify each node ──> send each node all addresses ──> they reconnect ──> commit in group 0
 //! ```
 //!
-//! A node may have been moved by copying its data directory. So as the last step, `move_counts` makes the cluster
-//! reject the original directories.
+//! A node may have been moved by copying its data directory. So as the last step, `move_counts::confirm` makes the
+//! cluster reject the original directories.
 
 use super::change::{self, find, info_of, require_original};
 use super::move_counts::{confirm, require_intact_copies};
@@ -107,8 +107,8 @@ impl Move {
         }
     }
 
-    /// Checks, before anything is changed, that abandoning the original directories loses no writes. Some losses become
-    /// visible only after the nodes have reconnected, so `confirm` repeats the check then.
+    /// Checks, before anything is changed, that rejecting the original data directories loses no writes. Some losses
+    /// become visible only after the nodes have reconnected, so `confirm` repeats the check then.
     fn preview_losses(
         &self,
         console: &Console,

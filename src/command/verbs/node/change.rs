@@ -131,8 +131,8 @@ pub(super) fn wait_for_row(
         .remedy("margay health   shows what it waits for"))
 }
 
-/// Fetches the node table from the cluster's leader. Fails if the cluster's version is older than rules 6, which the
-/// table requires.
+/// Fetches the node table from the leader of the cluster's metadata group. Fails if the cluster version (the *rules*)
+/// is below 6, which introduced the table.
 pub(super) fn table(endpoints: &[String], globals: &Globals) -> Result<NodeTable, Failure> {
     let table = leader_table(endpoints, globals.deadline())?;
     table.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
@@ -186,7 +186,8 @@ pub(super) fn is_running(node: &MapNode) -> bool {
 }
 
 /// Checks that the process at `address` is the node of `row`, and does not run on a stray copy of that node's data
-/// directory. `info` is the identity that the process has reported, and has the row's incarnation.
+/// directory. `info` is the identity that the process has reported. The caller has checked that its incarnation is that
+/// of `row`.
 pub(super) fn require_original(
     row: &NodeRow,
     address: &str,
@@ -201,7 +202,7 @@ pub(super) fn require_original(
             .remedy("start the node with its own data directory")
             .remedy("to use that machine as another node, format a new directory there"));
     }
-    // Compare boot ids (`life`), because two different addresses may lead to the same process.
+    // Two different addresses may lead to the same process. So compare `life`, the random id of a process run.
     let is_duplicate = |there: NodeInfo| {
         there.incarnation == info.incarnation
             && there.life != info.life

@@ -1,9 +1,11 @@
 //! Reads `ETCD_*` variables from an environment file, from a shell's assignments, or from a unit of systemd.
 //!
-//! Each line must be a comment, a section header, an assignment, or a directive of a unit. Any other line could set or
-//! override a setting of etcd, so it is refused. So are flags of etcd, and references to further files. A later
-//! assignment overrides an earlier one, as in a shell and in systemd. But a variable that differs between two sections
-//! of an environment file is refused, because such a file may describe several members.
+//! Each line must be a comment, a section header, an assignment, or a directive of a unit. Any other line is refused,
+//! because it could set or override a setting of etcd. Command-line flags of etcd and references to further files are
+//! refused for the same reason.
+//!
+//! A later assignment overrides an earlier one, as in a shell and in systemd. But a variable that differs between two
+//! sections of an environment file is refused, because such a file may describe several members.
 
 use margay_node::config::pasting_mistake;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The contents of a file that was accepted.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
-    /// The value of each setting, by the name of its flag without the dashes.
+    /// The value of each setting, by the name of etcd's equivalent flag: `data-dir` for `ETCD_DATA_DIR`.
     pub(super) flags: BTreeMap<String, String>,
     /// The names of the variables that etcd does not read.
     pub(super) ignored_variables: BTreeSet<String>,
@@ -67,10 +69,11 @@ struct Reader<'a> {
     lines: std::str::Lines<'a>,
     /// The number of the last line that was taken from `lines`.
     line_number: usize,
+    /// Whether the file is a systemd unit.
     is_unit: bool,
     /// Whether the reader is in `[Service]`, the only section in which systemd reads `Environment=`.
     is_in_service: bool,
-    /// The flags that were set before the most recent section header. Stays empty for a systemd unit.
+    /// The value of `settings.flags` at the most recent section header. Stays empty for a systemd unit.
     earlier_sections: BTreeMap<String, String>,
     settings: Settings,
 }

@@ -17,8 +17,9 @@ use margay_tls::client_fault;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The bytes of host memory that each byte of the store requires. A store is copied while it is checkpointed or
-/// imported, and the door needs a quarter of the host's memory.
+/// The bytes of host memory that are planned for each byte of the store. The factor allows for a copy of the store
+/// during a checkpoint or an import, and for the door's buffers, which by default may take up to a quarter of the
+/// memory.
 const MEMORY_PER_BYTE: u64 = 3;
 
 #[derive(Args, Debug)]
@@ -49,6 +50,7 @@ struct DoorArguments {
 }
 
 impl FromEtcd {
+    /// Adds the translated settings, notes and blocking problems to `draft`. Does nothing without `--from-etcd`.
     pub(super) fn add_to(&self, draft: &mut Draft, console: &Console) -> Result<(), Failure> {
         let Some(path) = &self.from_etcd else {
             return Ok(());

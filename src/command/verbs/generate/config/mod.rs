@@ -25,7 +25,7 @@ use std::fmt::Write;
 const PACKAGED: &str = include_str!("../../../../package/margay.toml");
 /// The line of [`PACKAGED`] that sets the node's port.
 const PACKAGED_LISTEN: &str = "\nlisten = \"[::]:7400\"";
-/// How long after the file was generated blank nodes may use it to found the cluster.
+/// How long the generated file allows nodes that belong to no cluster yet to found a new cluster.
 const FOUNDING_SECONDS: u64 = 60 * 60;
 
 /// Print settings from which the nodes form a new cluster within an hour
@@ -62,11 +62,12 @@ pub(super) struct ConfigFile {
     from: from_etcd::FromEtcd,
 }
 
-/// The JSON output of `margay generate config`. `misfits` lists the problems that block a migration from etcd.
+/// The JSON output of `margay generate config`.
 #[derive(Serialize)]
 struct Report {
     text: String,
     notes: Vec<String>,
+    /// The problems that block a migration from etcd.
     misfits: Vec<String>,
 }
 

@@ -19,7 +19,7 @@ const SAME: [&str; 6] = [
     "auto-compaction-retention",
 ];
 
-/// The spellings of true: those of Go, which apply to variables, and those of YAML 1.1.
+/// The spellings of true. Go's spellings apply to environment variables, and those of YAML 1.1 to a YAML file.
 const TRUE: [&str; 6] = ["true", "t", "1", "yes", "y", "on"];
 const FALSE: [&str; 6] = ["false", "f", "0", "no", "n", "off"];
 
@@ -137,8 +137,11 @@ const ADVICE: [(&[&str], Severity, &str); 20] = [
 pub(super) struct Translation {
     /// The settings of etcd that have not been translated yet.
     rest: Flags,
+    /// The name of the cluster, from `initial-cluster-token` if that is a valid name.
     pub(super) name: Option<String>,
+    /// The addresses of the nodes, from the hosts in `initial-cluster`.
     pub(super) nodes: Vec<String>,
+    /// The addresses at which the door listens for clients.
     pub(super) listen: Vec<SocketAddr>,
     /// The command-line options of the door.
     pub(super) options: Vec<String>,
@@ -207,6 +210,7 @@ impl Translation {
             .find_map(|it| it.strip_prefix("--")?.strip_prefix(name)?.strip_prefix('='))
     }
 
+    /// Removes a setting from `rest` and returns its value. Fails if the value is not literal (see `needs_expansion`).
     fn take(&mut self, name: &str) -> Result<Option<String>, String> {
         match self.rest.remove(name) {
             Some(value) if needs_expansion(&value) => Err(format!(

@@ -24,8 +24,8 @@ pub(crate) fn own(directory: &Path) -> io::Result<File> {
     Ok(owner)
 }
 
-/// Removes the abandoned directories in `parent` whose names start with `prefix`. Errors are ignored: a directory that
-/// cannot be removed belongs to another user, and no run depends on its removal.
+/// Removes the abandoned directories in `parent` whose names start with `prefix`. Errors are ignored, because no run
+/// depends on the removal. A directory may, for example, belong to another user.
 pub(crate) fn remove_left_over(parent: &Path, prefix: &str) {
     let entries = fs::read_dir(parent).into_iter().flatten().flatten();
     let named = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));

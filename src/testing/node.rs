@@ -40,8 +40,10 @@ pub struct Node {
     /// All ports that were drawn for the node. Earlier ports stay reserved, because other nodes may still connect to
     /// them, and the node may return to one of them.
     ports: Vec<Port>,
+    /// The value of the option `--cores`.
     cores: String,
     settings: Vec<String>,
+    /// The command that is put in front of the node's command line, if any.
     wrapper: Vec<String>,
     process: Option<Process>,
 }

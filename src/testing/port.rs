@@ -32,7 +32,8 @@ impl Port {
     /// Reserves `count` consecutive free ports.
     ///
     /// # Errors
-    /// Returns the error of the last attempt if many random attempts all fail.
+    /// Returns the error of the last attempt if many random attempts all fail. Also fails if `count` is too large for
+    /// the range of ports.
     pub fn draw(count: u16) -> io::Result<Vec<Self>> {
         let mut last = io::Error::other("none was tried");
         for _ in 0..DRAWS_MAX {

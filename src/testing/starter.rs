@@ -1,4 +1,4 @@
-//! Spawns the child processes of all tests from dedicated threads that never exit.
+//! Spawns the long-running child processes of tests from dedicated threads that never exit.
 //!
 //! A server that is given `--parent` asks the kernel to end it when its parent ends. For the kernel, the parent is the
 //! *thread* that spawned the process. A test's thread ends with the test, but several tests may share one cluster, so a

@@ -43,8 +43,8 @@ impl TestFolder {
 /// Returns the directory in which test folders are created: `TMPDIR` if it is set, and otherwise `<target>/tmp`, which
 /// Cargo provides for tests.
 ///
-/// The system's temporary directory is used only if the test executable is not in Cargo's folder. It is often in
-/// memory, which makes a node log a warning.
+/// If the test executable is not in Cargo's folder, the system's temporary directory is used instead. That is the last
+/// resort, because it is often in memory, which makes a node log a warning.
 pub(super) fn parent() -> PathBuf {
     let system = std::env::temp_dir();
     if std::env::var_os("TMPDIR").is_some() {

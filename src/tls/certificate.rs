@@ -63,8 +63,11 @@ pub fn common_name(der: &[u8]) -> Option<String> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     der: CertificateDer<'static>,
+    /// The name of the principal.
     name: Option<String>,
+    /// The organisational units (`OU`) in the subject.
     units: Vec<String>,
+    /// The subject alternative names.
     hosts: Vec<String>,
     subject: Vec<u8>,
     issuer: Vec<u8>,
@@ -89,7 +92,7 @@ impl Certificate {
         let name = match common[..] {
             [] => hosts.first().map(String::as_str),
             [only] => only.as_str().ok(),
-            // The exception is Active Directory, which puts the name of such a container before the account's name.
+            // The exception is Active Directory, which puts the name of a container before the account's name.
             [container, own] if matches!(container.as_str(), Ok("Users" | "Computers")) => {
                 own.as_str().ok()
             }

@@ -21,6 +21,7 @@ use std::sync::Arc;
 /// How long before a certificate expires the warning begins. For a short-lived certificate, the time is reduced to its
 /// lifetime divided by [`NOTICE_DIVISOR`]. So a one-day certificate that is renewed twice a day causes no warning.
 const NOTICE_SECONDS: u64 = 14 * 24 * 3_600;
+/// The warning lasts for at most a certificate's lifetime divided by this number.
 const NOTICE_DIVISOR: u64 = 4;
 
 /// The purpose of a set of credentials, which determines how strictly they are validated when they are read.
@@ -210,9 +211,9 @@ impl Credentials {
             })
     }
 
-    /// Returns the number of reloads in which the [`Store`](crate::Store) has lost a trusted authority, up to these
-    /// credentials. A connection that was opened in an earlier epoch may rely on an authority that is no longer
-    /// trusted.
+    /// Returns the *epoch* of these credentials. The [`Store`](crate::Store) increments the epoch whenever a reload
+    /// removes a trusted authority. So a connection that was opened in an earlier epoch may rely on an authority that
+    /// is no longer trusted.
     #[must_use]
     pub const fn epoch(&self) -> u64 {
         self.epoch

@@ -24,7 +24,9 @@ pub enum HostVerdict {
 /// request may be a DNS rebinding attack.
 #[derive(Debug)]
 pub struct HostRule {
+    /// Whether requests for foreign host names are refused.
     refuses: bool,
+    /// Whether the next request for a foreign host name causes a warning.
     must_warn: AtomicBool,
 }
 

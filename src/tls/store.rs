@@ -27,13 +27,16 @@ pub struct Store {
     /// Locked while the files are read. It is separate from `state`, so that a thread that needs the credentials never
     /// waits for the disk.
     file_state: Mutex<FileState>,
+    /// The current credentials, and the reason why the files were last rejected, if they were.
     state: Mutex<(Arc<Credentials>, Option<FileError>)>,
     /// The addresses at which this side is reached. A renewed certificate must stay valid for their hosts.
     addresses: Mutex<Vec<String>>,
 }
 
 struct FileState {
+    /// The contents from which the current credentials were built.
     in_use: Contents,
+    /// The result of the latest read of the files.
     last: Result<Contents, FileError>,
 }
 
@@ -71,14 +74,14 @@ impl Store {
         Arc::clone(&lock(&self.state).0)
     }
 
-    /// Protects the host of `address`, which has the form `host:port`. If the current certificate is valid for that
-    /// host, a reload rejects a certificate that is not. Replaces the addresses of earlier calls.
+    /// Makes reloads reject a certificate that is not valid for the host of `address`, if the current certificate is
+    /// valid for it. `address` has the form `host:port`, and replaces the addresses of earlier calls.
     pub fn keep_host_of(&self, address: &str) {
         self.keep_hosts_of(vec![address.to_owned()]);
     }
 
-    /// Protects the hosts of `addresses`, which have the form `host:port`. If the current certificate is valid for such
-    /// a host, a reload rejects a certificate that is not. Replaces the addresses of earlier calls.
+    /// Makes reloads reject a certificate that is not valid for one of the hosts of `addresses`, if the current
+    /// certificate is valid for it. The addresses have the form `host:port`, and replace those of earlier calls.
     pub fn keep_hosts_of(&self, addresses: Vec<String>) {
         *lock(&self.addresses) = addresses;
     }

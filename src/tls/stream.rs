@@ -10,8 +10,9 @@ use rustls::{ClientConnection, Connection, ServerConnection};
 use std::io::{BufRead, Write};
 use std::sync::Arc;
 
-/// `HANDSHAKE` and `ALERT` are TLS content types. The content type is the first byte of a record.
+/// The TLS content type of a handshake record. The content type is the first byte of a record.
 const HANDSHAKE: u8 = 22;
+/// The TLS content type of an alert record.
 const ALERT: u8 = 21;
 
 /// Returns whether `bytes`, the first bytes received on a connection, look like the start of a TLS handshake.
@@ -26,6 +27,7 @@ pub struct Stream {
     connection: Connection,
     credentials: Arc<Credentials>,
     has_received: bool,
+    /// The time at which the connection was opened. Validity periods are checked against it after a reload.
     began: UnixTime,
 }
 

@@ -25,7 +25,7 @@ pub fn crc32c_append(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
     crc32c::crc32c_append(before, bytes.as_ref())
 }
 
-/// The input size from which on the `crc32c` crate uses its three parallel streams.
+/// The smallest input size for which the `crc32c` crate uses its three parallel streams.
 #[cfg(target_arch = "x86_64")]
 const PARALLEL_BYTES_MIN: usize = 768;
 

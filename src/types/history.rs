@@ -54,8 +54,8 @@ impl Ballot {
         Self(round << 48 | random >> 16)
     }
 
-    /// Returns this ballot with `node` recorded as its keeper: the node with whose log the recovery continues group 0,
-    /// the cluster's metadata group.
+    /// Returns this ballot with `node` recorded as its *keeper*. When group 0 (the cluster's metadata group) is
+    /// recovered, it continues with the log of that node.
     #[must_use]
     pub const fn kept_by(self, node: NodeId) -> Self {
         Self(self.0 & !(0xFFFF << 32) | (node.number() as u64) << 32)

@@ -1,6 +1,4 @@
 //! Defines the 128-bit ids of clients, clusters and data directories, and the globally unique id of a replica.
-//!
-//! Each 128-bit id is either random, or a hash of the thing that it identifies.
 
 use crate::{GroupId, ReplicaNumber};
 use core::fmt;
@@ -48,7 +46,8 @@ macro_rules! identity {
 }
 
 identity! {
-    /// The id of a client, which is shared by all of its sessions. The client chooses the id at random.
+    /// The id under which a client opens a session. A client chooses a random id, and derives a different id from it
+    /// for each of its sessions. A session for an idempotency key uses the hash of that key instead.
     ClientId
 }
 identity! {

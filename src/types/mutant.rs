@@ -11,9 +11,9 @@
 //! in any binary that was built with the feature, whether the server or a test. The simulator's option `--mutant`, and
 //! tests that do several runs, choose the mutant themselves.
 //!
-//! Each variant's comment describes the buggy behaviour, and names a test that fails because of it. Most mutants also
+//! Each variant's comment describes the buggy behaviour, and names a test that fails because of it. Many mutants also
 //! make some seeds of the simulator fail. "Noticed by its seed" marks those that rely on such a seed instead of a test.
-//! `tests/simulation/noticed.txt` lists the first failing seed of each mutant, with the failure that it reports. A
+//! `tests/simulation/noticed.txt` lists the first failing seed of each such mutant, with the reported failure. A
 //! change in how the simulator draws faults changes these seeds. The first command below finds them again, and the
 //! second runs one mutant:
 //!

@@ -1,6 +1,7 @@
 //! Defines the policy for a session whose client cannot keep up with the events that the state machine sends to it.
 
-/// The policy for a session whose pending events are too many, too large, or older than the session's timeout.
+/// The policy for a session whose pending events are too many, too large, or older than the session's timeout. An event
+/// is pending until the client has acknowledged it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Overflow {

@@ -12,8 +12,8 @@ use margay_wire::Code;
 pub(crate) enum ClientEvent {
     /// A session has been opened.
     Opened(SessionKey, SessionId),
-    /// A session has ended or could not be opened, for the given reason. The flag is true unless the client closed the
-    /// session.
+    /// A session has ended or could not be opened, for the given reason. The flag is false if the client itself closed
+    /// the session, and true otherwise.
     Gone(SessionKey, String, bool),
     /// A command has completed, with the index of its entry and its output, or with the reason for its failure.
     Command(SessionKey, SequenceNumber, Index, Result<Vec<u8>, String>),

@@ -1,5 +1,6 @@
 //! Records the order in which the sessions of one group delivered events and answers to their applications.
-//! `checkers::events` checks that order at the end of a run.
+//! `checkers::events` checks that order at the end of a run. Deliveries are recorded only for groups that run the test
+//! machine `Publisher`.
 
 use crate::users::publisher::EventPayload;
 use margay_types::{Index, SessionId};
@@ -15,9 +16,11 @@ pub(crate) enum Delivery {
     QueryAnswer(Index),
 }
 
-/// The record of a `Linearizable` command whose answer stated that all sessions had received the command's events.
+/// A record of which events had arrived when a `Linearizable` command was answered. The answer stated that all sessions
+/// had received the command's events, and this record serves to check that.
 #[derive(Debug)]
 pub(crate) struct Receipt {
+    /// The log index of the command.
     pub(crate) index: Index,
     /// The group's commit index when the answer arrived.
     pub(crate) committed: Index,
@@ -28,6 +31,7 @@ pub(crate) struct Receipt {
 /// The events and answers that the sessions of one group have received.
 #[derive(Debug, Default)]
 pub struct Deliveries {
+    /// The deliveries of each session, oldest first.
     pub(crate) sessions: BTreeMap<SessionId, Vec<Delivery>>,
     /// The number of the last event that has reached each session's client library. The application may not have seen
     /// it yet.

@@ -1,11 +1,11 @@
 //! Records the requests of all clients with their answers, in order to check that they are linearizable.
 //!
 //! The check needs no search over possible orders, because every answer names a log index: that of the command's entry,
-//! or of the state that the query saw. Two conditions remain. The order of the indexes must agree with real time, which
-//! is checked as each answer arrives. And the outputs must be those of a replay in that order, which `checkers::replay`
-//! checks at the end of the run.
+//! or of the state that the query saw. Two conditions remain:
 //!
-//! The *floor* of a group is the highest index that any answer has shown so far.
+//! * The order of the indexes must agree with real time. This is checked as each answer arrives, against the group's
+//!   *floor*, which is the highest index that any answer has shown so far.
+//! * The outputs must be those of a replay in that order. `checkers::replay` checks this at the end of the run.
 
 use crate::users::deliveries::Deliveries;
 use margay_types::{GroupId, Index, SequenceNumber, SessionId};
@@ -15,7 +15,7 @@ use std::ops::Range;
 /// A command that a client submitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientCommand {
-    /// A command for the machine `bench` or a machine that answers like it, with the bytes to count.
+    /// A command for the machine `bench` or a machine that answers like it, with the payload that the machine hashes.
     Append(Vec<u8>),
     /// A command for the machine `map` or a machine with the same operations, as its operation id and encoded bytes.
     Map(u16, Vec<u8>),
@@ -63,8 +63,8 @@ pub struct AnsweredQuery {
 pub struct GroupHistory {
     /// Each value that the group's floor has had, with the virtual time at which the floor rose to it.
     floors: Vec<(u64, Index)>,
-    /// For each renewed session, the time until which its client relied on the session being open. This is virtual
-    /// time, plus the total by which the nodes' clocks had jumped ahead when the confirmed request was sent.
+    /// For each renewed session, the virtual time until which its client relied on the session being open. Clock jumps
+    /// make sessions expire earlier, so the time includes the nodes' clock jumps up to the last confirmed request.
     pub open_until_ns: BTreeMap<SessionId, u64>,
     /// The commands that were answered, by index.
     pub commands: BTreeMap<Index, DoneCommand>,
@@ -84,11 +84,11 @@ pub struct ReadCounters {
     pub linearizable_follower_reads: u64,
     /// The number of events that sessions received while they were reading at a follower.
     pub follower_events: u64,
-    /// How often a session left the follower at which it was reading.
+    /// How many times a session left the follower at which it was reading.
     pub moves: u64,
-    /// How often a client suspended a session because the group had not confirmed the session in time.
+    /// How many times a client suspended a session because the group had not confirmed the session in time.
     pub suspensions: u64,
-    /// How often a client took a token, which makes its reads at least as new as the state that a client has seen.
+    /// How many times a client took a token from `History::tokens`.
     pub tokens: u64,
 }
 
@@ -98,9 +98,10 @@ pub struct History {
     now_ns: u64,
     /// The total by which the nodes' clocks have jumped ahead, as pairs of a virtual time and the total from then on.
     jumps: Vec<(u64, u64)>,
-    /// The token that a client last published for each group: the group's recovery number, which changes with each
-    /// forced recovery, and an index that the client has seen. A client that takes the token must not read an older
-    /// state.
+    /// The token that a client last published for each group. A client that takes the token must not read an older
+    /// state than the publisher has seen.
+    ///
+    /// A token consists of the group's recovery number, which changes with each forced recovery, and a log index.
     pub(crate) tokens: BTreeMap<GroupId, (u32, Index)>,
     /// Counters for the report of the run.
     pub read_counters: ReadCounters,

@@ -1,7 +1,7 @@
 //! Defines the jobs of the simulated operator: the request that each job sends, and the meaning of its answers.
 //!
-//! A job may be added at any time of a run ([`crate::users::operator::Operator::add`]). A job that is refused is
-//! retried later, and does not delay the other jobs.
+//! A job may be added at any time of a run ([`crate::users::operator::Operator::add`]). A job that is refused for a
+//! transient reason is retried later, and does not delay the other jobs.
 //!
 //! To add a kind of job, add a variant to `Job`. Then define which node is asked (`slot`), the pause before a retry
 //! (`pause_ns`), how the request is encoded (`write`), and how each answer is handled (`evaluate`).
@@ -79,7 +79,7 @@ pub struct CreatedKeyspace {
 pub enum Verdict {
     /// The job is done.
     Done,
-    /// The request must be repeated, because this node may answer differently later, or another node may do so already.
+    /// The request must be repeated. This node may answer differently later, or another node may know more.
     Retry,
     /// The job continues as the given job.
     Then(Job),

@@ -19,8 +19,8 @@ use std::rc::Rc;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The first *cold* key. Cold keys are rarely written, so their entries outlive many log segments, and the log cleaner
-/// must copy them.
+/// The first *cold* key. The keys below it are *hot*, which means frequently written. Cold keys are rarely written, so
+/// their entries outlive many log segments, and the log cleaner must copy them.
 const COLD_KEY_MIN: u8 = 16;
 const COLD_KEY_COUNT: u64 = 120;
 /// The maximum padding of a value. It is large, so that log segments fill up during a run.
@@ -116,6 +116,7 @@ struct Value {
     /// The cached hash of `bytes`. The simulator computes a digest of the state very often, which would otherwise read
     /// all bytes.
     hash: u64,
+    /// The session that wrote the value.
     session: Option<SessionId>,
 }
 
@@ -301,6 +302,7 @@ impl Answer<Get<'_>> for Pallets {
 #[derive(Debug)]
 struct Rental {
     values: Values,
+    /// How many values have expired.
     ended_count: u64,
 }
 operations! { Rental { kept 1 Put<'_>; command 2 Delete<'_>; query 1 Get<'_>; residual } }

@@ -21,6 +21,7 @@ pub struct LimitJob {
     pub(crate) group: GroupId,
     /// The remaining limits, in reverse order. The list is never empty.
     limits: Vec<u64>,
+    /// The group's options according to the last answer, or `None` before the first answer.
     seen: Option<GroupOptions>,
     answer_count: u32,
 }

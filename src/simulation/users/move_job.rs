@@ -9,8 +9,8 @@ use margay_wire::admin::{
 
 /// An order that is refused for a transient reason is abandoned once the job has received this many answers.
 const TRIES_MAX: u32 = 40;
-/// The limit that replaces `TRIES_MAX` while the order's group or keyspace does not exist. It may still be created, but
-/// it may also have been deleted permanently.
+/// The limit that replaces `TRIES_MAX` while the order's group or keyspace does not exist. The group may still be
+/// created, but it may also have been deleted.
 const TRIES_WHILE_MISSING_MAX: u32 = 20;
 
 /// The remaining work for one change of replica placement. When no orders are left, the job polls until no change is in
@@ -19,6 +19,7 @@ const TRIES_WHILE_MISSING_MAX: u32 = 20;
 pub struct MoveJob {
     /// The remaining orders, in reverse order.
     orders: Vec<Order>,
+    /// How many answers the job has received, for all of its orders together.
     try_count: u32,
 }
 

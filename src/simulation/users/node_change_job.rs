@@ -9,8 +9,8 @@ use margay_wire::admin::{
     Welcome, read_answer, write_request,
 };
 
-/// How often a step is retried while it is refused because the node's replicas cannot be moved. Some groups need all
-/// nodes, and never allow a node to leave.
+/// How many times a step is retried while it is refused because the node's replicas cannot be moved. Some groups need
+/// all nodes, and never allow a node to leave.
 const LEAVE_TRIES_MAX: u32 = 30;
 
 /// One request of a node change, which is repeated until it has taken effect.
@@ -18,9 +18,10 @@ const LEAVE_TRIES_MAX: u32 = 30;
 pub enum Step {
     /// Asks the cluster to admit the blank node in this network slot.
     Join(NetworkSlot, NodeChange),
-    /// Passes the cluster's answer to a `Join` on to the new node in this network slot.
+    /// Passes the cluster's answer to a `Join` on to the new node in this network slot, which makes that node a member.
     Welcome(NetworkSlot, Welcome),
-    /// Waits for as long as the node with this incarnation (the id of its data directory) has this state.
+    /// Polls until a node is no longer in the given state. The node is identified by its incarnation (the id of its
+    /// data directory).
     Await(Incarnation, NodeState),
     /// Sends the new addresses of all nodes to the node in this network slot.
     Addresses(NetworkSlot, AddressesSet),
@@ -35,6 +36,7 @@ pub enum Step {
 pub struct NodeChangeJob {
     /// The remaining steps, in reverse order. The list is never empty.
     steps: Vec<Step>,
+    /// How many answers the current step has received. A `Welcome` continues the count of its `Join`.
     try_count: u32,
 }
 

@@ -32,8 +32,11 @@ const FAILURES_PER_SKIP: usize = 500;
 struct Call {
     job: Job,
     connection: ConnectionNumber,
+    /// The virtual time at which the request times out.
     until_ns: u64,
+    /// The bytes of the node's handshake message that have arrived so far.
     hello: Vec<u8>,
+    /// Splits the bytes after the handshake into frames.
     splitter: Splitter,
 }
 
@@ -44,14 +47,15 @@ pub struct Operator {
     genesis: Vec<u8>,
     /// The queued jobs, by due time and then in the order in which they were added.
     jobs: BTreeMap<(u64, u64), Job>,
+    /// How many times a job was queued. It orders the jobs that are due at the same time.
     job_count: u64,
     call: Option<Call>,
     next_node: NetworkSlot,
     failures_in_a_row: usize,
-    /// Whether nodes join and leave in this run. Only then is it correct that a keyspace is refused for lack of nodes.
-    /// The voters of group 0 (the metadata group) can then have a quorum while too few nodes can take a new group.
+    /// Whether nodes join and leave in this run. Only in such a run may a keyspace be refused for lack of nodes: group
+    /// 0 (the metadata group) can have a quorum while too few nodes can take a new group.
     pub(crate) do_nodes_change: bool,
-    /// How often a keyspace was refused for lack of nodes, in a run in which nodes join and leave.
+    /// How many times a keyspace was refused for lack of nodes, in a run in which nodes join and leave.
     pub lack_count: u64,
     /// How many changes of a state machine's options the operator has seen take effect.
     pub alter_count: u64,
@@ -93,8 +97,8 @@ impl Operator {
         self.slot
     }
 
-    /// Makes the operator spread its requests over the first `node_count` nodes. Call this if the run has more nodes
-    /// than those that found the cluster.
+    /// Makes the operator spread its requests over the first `node_count` nodes. Call this if nodes join the cluster
+    /// after it was formed.
     pub fn ask_all_of(&mut self, node_count: usize) {
         self.node_count = node_count;
     }
@@ -112,7 +116,7 @@ impl Operator {
     }
 
     /// Drops the queued jobs that could wait forever if this group cannot get a new replica. These are the group's own
-    /// replacements and limit changes, and all moves and node changes, which may involve any group.
+    /// replacements and limit changes. All moves and node changes are dropped too, because they may involve any group.
     pub fn give_up_replacing(&mut self, group: GroupId) {
         let is_meant = |job: &Job| {
             matches!(job, Job::Replace(it) if it.group == group)

@@ -15,7 +15,7 @@ use std::time::Duration;
 pub const PUBLISHER: &str = "herald";
 
 /// Returns whether a repeating timer cancels itself when it fires at this log index. Timers must stop so that a run can
-/// end. With a single divisor, a regular pattern of entries could miss its multiples forever.
+/// end. There are two divisors, because a timer that fires at regular indexes could miss the multiples of one forever.
 pub(crate) fn is_last_repeat(index: u64) -> bool {
     index.is_multiple_of(3) || index.is_multiple_of(101)
 }
@@ -68,19 +68,22 @@ impl Encode for PauseOption {
     }
 }
 
-/// Whether the machine pauses at all, and how often the current callback has paused so far.
+/// Whether the machine pauses at all, and how many times the current callback has paused so far.
 #[derive(Debug, Default)]
 struct PauseState {
     is_on: bool,
     count: u64,
 }
 
-/// A marker bit that is set in the total while a callback is paused. No query or checkpoint may see the machine in that
-/// state, and the marker makes it visible if one does.
+/// A marker bit that is set in the total number of commands while a callback is paused. No query or checkpoint may see
+/// the machine during a pause, and the marker reveals it if one does.
 const HALF_DONE: u64 = 1 << 40;
 
-/// The test machine with events and timers. Its state is the total number of commands, and the count and hash of each
-/// session's commands.
+/// The test machine with events and timers. Its fields are:
+///
+/// * the total number of commands,
+/// * the count and the hash of each session's commands, by session id,
+/// * the state of a paused callback.
 #[derive(Debug, Default)]
 pub struct Publisher(u64, shared::Map<u64, (u64, u64)>, PauseState);
 operations! { Publisher { command 1 Append<'_>; query 1 Mine; query 2 Total; residual } }

@@ -46,6 +46,7 @@ pub(crate) struct QueryTracker {
     random: Random,
     options: WorkloadOptions,
     pending: BTreeMap<QueryKey, PendingQuery>,
+    /// The highest index in the tokens that the client has taken, for each group.
     given: BTreeMap<GroupId, Index>,
 }
 

@@ -2,8 +2,9 @@
 //! reads.
 //!
 //! A client *suspends* a session when the group has not confirmed the session for so long that it may expire. Until
-//! then, the application may rely on the session, for example on its locks. This file records these periods. Only the
-//! log shows whether a session expired during one of them, so `checkers::replay` checks that.
+//! then, the application may rely on the session, for example on its locks. This file records the periods in which the
+//! application does so. Only the log shows whether a session expired during one of them, so `checkers::replay` checks
+//! that.
 
 use crate::users::client_variation::DriftingClock;
 use crate::users::history::History;

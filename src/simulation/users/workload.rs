@@ -21,7 +21,7 @@ const UNKNOWN_OPERATION: u16 = 77;
 /// The kind of state machine that a group runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MachineKind {
-    /// The machine `bench`, which counts bytes.
+    /// The machine `bench`, which counts commands and hashes their bytes.
     Bench,
     /// The machine `map`, which stores keys and values.
     Map,
@@ -60,9 +60,9 @@ pub struct WorkloadOptions {
     pub repeat_permille: u64,
     /// The chance, in thousandths, that an action sends queries, if it neither closes a session nor resends commands.
     pub query_permille: u64,
-    /// How many keys the commands of a `map` use.
+    /// How many keys the commands of a `map` use. For a `Keeper` machine, this is the number of frequently used keys.
     pub key_count: u64,
-    /// The maximum number of padding bytes in a command.
+    /// The maximum number of padding bytes in a command. `Keeper` machines have their own maximum.
     pub filler_bytes_max: u64,
     /// How many connections a client has to each shard of a node.
     pub connections_per_shard: u16,
@@ -116,8 +116,8 @@ pub struct ClientSession {
     pub last_query: Index,
     /// The log index of the session's last command that was applied and answered.
     pub last_command: Index,
-    /// For each answered query with a level above `Causal`: the newest command that the query had to see, and the index
-    /// that it saw. `on_done` checks later answers to commands against these pairs.
+    /// One pair for each answered query with a level above `Causal`. It has the newest command that the query had to
+    /// see, and the index that the query saw. `on_done` checks later answers to commands against these pairs.
     pub promised: Vec<(SequenceNumber, Index)>,
     /// The number of this session's commands that the machine `bench` must have counted.
     pub count: u64,

@@ -24,7 +24,7 @@ const MS: u64 = 1_000_000;
 /// is not zero.
 const LINE_BYTES: usize = 32;
 
-/// The highest segment number that a simulated log can have.
+/// The highest segment number at which `is_covered` looks for a log file.
 const SEGMENT_NUMBER_MAX: u32 = 256;
 
 impl World {

@@ -10,12 +10,12 @@ use margay_engine::limits::MemoryUse;
 use std::time::Duration;
 
 const MS: u64 = 1_000_000;
-/// How long memory stays fragmented. This is long enough for a node to begin rebuilding its states to defragment them.
+/// How long memory stays fragmented. This is long enough for a node to begin defragmenting its state machines.
 const HOLES_NS: u64 = 6_000 * MS;
 /// The memory limit of a node during a memory shortage.
 const MEMORY_BYTES: u64 = 100_000_000;
-/// The amounts of memory that a node may be using during a shortage. In this order, the node then counts as low on
-/// memory, as full, as having space for small states only, and (with the last two amounts) as exhausted.
+/// The amounts of memory that a node may be using during a shortage. There is one amount for each of the engine's
+/// thresholds: low, full, tight, exhausted and critical. See `MEMORY_LOW_PERCENT` and the constants after it.
 const USED_BYTES: [u64; 5] = [85_000_000, 91_000_000, 93_990_000, 95_000_000, 99_000_000];
 
 impl World {
@@ -61,16 +61,18 @@ impl World {
         }
     }
 
-    /// Gives a node's disk free space again. If the disk was full, failures of the current process remain excused,
-    /// because the full disk may still be their cause.
+    /// Gives a node's disk free space again. If the disk was full, the node's current process may still exit without
+    /// failing the run, because the full disk may be the cause.
     pub(crate) fn restore_disk_space(&mut self, slot: NetworkSlot) {
         let node = &mut self.nodes[slot];
         node.disk.set_capacity_bytes(1 << 30);
         node.is_disk_faulty |= std::mem::take(&mut node.is_disk_full);
     }
 
-    /// Ends all faults, and repairs their effects. All scheduled actions run at once. That includes planned bit flips
-    /// and power cuts, so a node that was healthy before may be damaged afterwards.
+    /// Stops injecting faults, repairs the network, resumes paused processes, and starts nodes that are down.
+    ///
+    /// All scheduled actions run at once. That includes planned bit flips and power cuts, so a node that was healthy
+    /// before may be damaged afterwards.
     pub fn heal(&mut self) {
         self.schedule = FaultSchedule::none();
         self.succession = None;
@@ -166,7 +168,7 @@ impl World {
     }
 
     fn fragment_memory(&mut self) {
-        // The limit is this small so that the usual states are large enough, relative to it, to be defragmented.
+        // The limit is tiny, because a state is defragmented only if it is large enough relative to the limit.
         let memory = MemoryUse::new(770_000, 1_000_000).with_holes(500_000);
         for slot in 0..self.nodes.len() {
             self.nodes[slot].disk.set_memory(Some(memory));

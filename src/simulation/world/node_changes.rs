@@ -14,9 +14,9 @@ const MOVING_NS: u64 = 50_000_000;
 const DEAD_NS: u64 = 1_500_000_000;
 
 impl World {
-    /// Returns whether `step` would remove a node while a group may already be missing another voter, because that
-    /// voter is being replaced, is damaged, or has forgotten entries. The two voters together could be the group's
-    /// majority.
+    /// Returns whether `step` would remove a node while a group may already be missing another voter. That other voter
+    /// may be in the middle of a replacement, be damaged, or have lost entries. The two voters together could be the
+    /// group's majority.
     ///
     /// The caller then drops the whole job. No other step is lost, because a removal is always the last step.
     pub(crate) fn is_second_fault(&self, step: &Step) -> bool {

@@ -158,8 +158,9 @@ impl World {
     }
 
     /// Opens the missing connections between shards and their peers. Of two nodes, the node with the smaller id dials.
-    /// In runs in which the cluster's nodes change, the other node dials too, but less often and only the peer's first
-    /// shard.
+    ///
+    /// If nodes join and leave in this run, or after a forced recovery, the other node dials too. It dials less often,
+    /// and only the peer's first shard.
     pub(crate) fn dial_peers(&mut self) {
         let do_nodes_change = self.trials.has(Trial::Nodes) || self.has_gone_back;
         for slot in 0..self.nodes.len() {

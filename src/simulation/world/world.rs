@@ -46,11 +46,11 @@ pub struct World {
     pub history: History,
     /// The checker of votes and leaders.
     pub votes: VoteChecker,
-    /// The checker that a restarted node still has the data that its previous process considered durable.
+    /// The checker that a restart loses no data that the node had considered durable.
     pub durability: DurabilityChecker,
     /// The checker that the logs and the state machines of all replicas agree.
     pub agreement: AgreementChecker,
-    /// The record of when leaders last heard from each session, with which early expiries are detected.
+    /// The record of when leaders last heard from each session. It serves to detect sessions that expire too early.
     pub session_activity: SessionActivity,
     /// The checker of forced recoveries, in a run that has them.
     pub histories: Option<HistoryChecker>,
@@ -67,7 +67,7 @@ pub struct World {
     pub schedule: FaultSchedule,
     /// The adversary that makes a follower replace an entry with an entry of a lower term, while it is active.
     pub succession: Option<Succession>,
-    /// How often the `succession` adversary has made a follower replace an entry with an entry of a lower term.
+    /// How many times the `succession` adversary has made a follower replace an entry with an entry of a lower term.
     pub fall_count: u64,
     /// The faults and checkers that this run has in addition to the usual ones.
     pub trials: Trials,
@@ -75,20 +75,24 @@ pub struct World {
     pub rules_plan: RulesPlan,
     /// The nodes that a lasting fault affects. The run does not wait for them to make progress.
     pub degraded: Vec<NetworkSlot>,
-    /// The ids of the data directories of the nodes that were told to leave, are being removed, or were given up as
-    /// lost. The processes of these nodes are allowed to exit.
+    /// The nodes whose processes are allowed to exit, by the ids of their data directories. These nodes were told to
+    /// leave, are being removed, or were given up as lost.
     pub dismissed: BTreeSet<Incarnation>,
     /// The scheduled actions, by due time and sequence number.
     pub scheduled: BTreeMap<(u64, u64), ScheduledAction>,
     /// The sequence number of the last scheduled action. It orders actions that are due at the same time.
     pub scheduled_count: u64,
-    /// How often a shard has sent a batch of messages to another node. `peer_bytes` is their total size.
+    /// How many times a shard has sent a batch of messages to another node.
     pub(crate) peer_sends: u64,
+    /// The total size of the messages that shards have sent to other nodes.
     pub(crate) peer_bytes: u64,
     /// The unread packets for the slots after the operator's, which belong to scripted operators and cloned nodes.
     pub(crate) at_terminals: Vec<(ConnectionNumber, Packet)>,
+    /// For each node, the packets that have arrived and that its process has not read yet.
     pub(crate) unread_packets: Vec<Vec<(ConnectionNumber, Packet)>>,
+    /// The time and the connection of each shard's last attempt to dial a peer.
     pub(crate) dials: BTreeMap<(NetworkSlot, ShardId, PeerId), (u64, ConnectionNumber)>,
+    /// The role, term and log start that the trace last showed for each replica, by node and group id.
     pub(crate) roles: BTreeMap<(NetworkSlot, u32), (Role, Term, Index)>,
 }
 

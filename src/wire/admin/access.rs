@@ -192,8 +192,8 @@ impl SystemCommand for AccessChange {
 #[non_exhaustive]
 pub struct AccessListRequest {}
 
-/// Asks a node for the [`Callers`]. A proxy, such as the etcd proxy (the *door*), sends this request in order to check
-/// the roles of its own clients.
+/// Asks a node for the [`Callers`]. A proxy, such as the etcd proxy, sends this request in order to check the roles of
+/// its own clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CallersRequest {

@@ -93,8 +93,8 @@ pub enum BackupAnswer {
 
 /// A request to create a keyspace whose groups wait for their states from a backup.
 ///
-/// The request names an *era*. That is the high part of the serial numbers that a group issues, such as fencing tokens
-/// and the versions of keys. A higher era keeps new numbers above those that were issued before the restore.
+/// A group issues serial numbers, such as fencing tokens and the versions of keys. The high part of such a number is
+/// the *era*. The request names a higher era, so that new numbers stay above those that were issued before the restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeyspaceRestore {

@@ -186,10 +186,11 @@ impl From<Remains> for Survivor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryRestart(pub Run, pub GroupId);
 
-/// A request that group 0 (the metadata group) give new groups only ids above this id.
+/// A request that makes group 0 (the metadata group) skip the group ids up to the given one, so that new groups get
+/// higher ids.
 ///
-/// It is sent after a forced recovery of group 0, which may have lost the entries that created the groups up to this
-/// id.
+/// It is sent after a forced recovery of group 0, which may have lost the entries that created the groups with these
+/// ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupsCountOn(pub ClusterId, pub GroupId);
 

@@ -29,7 +29,7 @@ pub struct CensusRequest {
     pub known: Option<Index>,
 }
 
-/// The list of all groups that exist or were deleted, according to group 0 (the metadata group).
+/// The groups that exist, and the most recently deleted groups, according to group 0 (the metadata group).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Census {
     /// The index of the last entry of group 0 that created or deleted a keyspace.

@@ -1,8 +1,8 @@
-//! Defines the request for a replica's *effect chain*: a running hash of everything that its state machine has
-//! produced.
+//! Defines the request for a replica's *effect chain*: a running hash of its state machine's outputs, events and
+//! changes of timers.
 //!
 //! Replicas of a group must have the same hash at the same index. Comparing the chains therefore reveals state machines
-//! that have diverged.
+//! whose effects have diverged.
 
 use margay_types::{GroupId, Index};
 use serde::{Deserialize, Serialize};
@@ -26,12 +26,12 @@ pub struct ChainRequest {
 pub struct ChainLink {
     /// Index of the entry.
     pub index: Index,
-    /// A hash of everything that the machine produced up to this index.
+    /// The hash of the machine's outputs, events and changes of timers up to this index.
     pub hash: [u8; 16],
 }
 
-/// The effect chain of a replica, at the applied index and at some earlier indexes. The chain is a running hash of
-/// everything that the replica's state machine has produced.
+/// The effect chain of a replica, at the applied index and at some earlier indexes. The chain is a running hash of the
+/// state machine's outputs, events and changes of timers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chain {
     /// The link at the applied index.

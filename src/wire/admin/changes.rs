@@ -224,7 +224,7 @@ pub enum ChangeRefusal {
     NoNode(GroupId),
     /// No other node would remain.
     LastNode,
-    /// The change cannot be cancelled, because the cluster began it automatically.
+    /// A change with this cause cannot be cancelled. Only `Move`, `Alter`, `Rebalance` and `Leave` can.
     NotCancellable(Cause),
     /// A name or a number is not valid. The text says which.
     Invalid(String),

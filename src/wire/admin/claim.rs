@@ -30,8 +30,8 @@ pub struct Claim {
 /// The answer to a claim. The node stores nothing on disk for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Claimed {
-    /// The node is reserved, and accepts no other genesis until the claim ends. This is also the answer if the node
-    /// already has this genesis.
+    /// The node is reserved, and accepts no other genesis until the claim ends. This is also the answer to a request
+    /// that ends the claim, and the answer of a node that already has this genesis.
     Yours,
     /// The node is currently reserved for another attempt. Repeat the request later.
     Busy {

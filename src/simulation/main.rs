@@ -74,8 +74,8 @@ fn seeds_of(text: &str) -> Option<std::ops::Range<u64>> {
     }
 }
 
-/// Returns the trials (optional faults and checkers) in `names`, together with those that every run has. Returns `None`
-/// if a name is unknown.
+/// Returns the trials (optional faults and checkers) in `names`, together with `Trials::ALWAYS_ON`. Returns `None` if a
+/// name is unknown.
 fn trials_of(names: &[String]) -> Option<Trials> {
     let mut trials = Trials::always_on();
     for name in names {

@@ -78,11 +78,14 @@ pub struct Arrival {
 /// One direction of a connection.
 #[derive(Debug, Default)]
 struct Direction {
+    /// The packets in flight, each with its arrival time.
     packets: Vec<(u64, Packet)>,
+    /// The latest arrival time of any packet that was sent so far.
     newest_ns: u64,
     /// The earliest arrival time for the next datagram. Datagrams must not overtake a packet that `send_in_order` sent
     /// before them.
     floor_ns: u64,
+    /// Whether this direction accepts no more packets.
     is_ended: bool,
 }
 
@@ -94,15 +97,18 @@ struct Connection {
     directions: [Direction; 2],
 }
 
-/// A virtual network: all connections with their packets in flight, and the paths that are cut or blocked.
+/// A virtual network: all connections with their packets in flight, and the paths that are cut or clogged (delayed).
 #[derive(Debug)]
 pub struct Network {
     options: NetworkOptions,
     random: Random,
     connections: BTreeMap<ConnectionNumber, Connection>,
     next_number: ConnectionNumber,
+    /// When to check a direction for arrivals: the time, the connection, and the index of the direction.
     wakes: BTreeSet<(u64, ConnectionNumber, usize)>,
+    /// The paths that are cut, each as sender and receiver.
     cuts: BTreeSet<(NetworkSlot, NetworkSlot)>,
+    /// For each clogged path, the time until which it holds back its packets.
     clogs: BTreeMap<(NetworkSlot, NetworkSlot), u64>,
     /// Bits flip on the connections whose two slots are both below this number. Zero disables bit flips.
     flips_below: NetworkSlot,
@@ -115,7 +121,7 @@ const CUT_RECHECK_NS: u64 = 3_000_000;
 /// The offset of the flags in the header of a frame. The lowest flag says that the frame has a checksum.
 const FLAGS_AT: usize = 6;
 
-/// While bit flips are enabled, one in this many sends is corrupted.
+/// While bit flips are enabled, one in this many eligible sends is corrupted.
 const SENDS_PER_FLIP: u64 = 50;
 
 impl Network {
@@ -153,8 +159,8 @@ impl Network {
     /// Decides at random whether to corrupt `bytes`. If so, returns a copy in which one bit is flipped.
     fn flipped(&mut self, number: ConnectionNumber, bytes: &[u8]) -> Option<Vec<u8>> {
         let slots = self.connections.get(&number)?.slots;
-        // Only hellos and frames with a checksum are corrupted. Some clients send no checksums, because they treat
-        // their node as an older release.
+        // Only hellos (the first messages on a connection) and frames with a checksum are corrupted. Some clients send
+        // no checksums, because they treat their node as an older release.
         let has_checksum =
             bytes.starts_with(&MAGIC) || bytes.get(FLAGS_AT).is_some_and(|it| it & 1 == 1);
         let is_exposed = slots.iter().all(|it| *it < self.flips_below) && has_checksum;

@@ -25,7 +25,7 @@ use margay_raft::{Configuration, EntryKind, Member};
 use margay_types::{GroupId, Index, LogTime, NodeId, ReplicaNumber, Rules, SessionId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The largest number of requests that may wait at one replica.
+/// The check fails if more requests than this wait at one replica for their entries to be applied.
 const WAITERS_MAX: usize = 2 * 16_384;
 
 /// The contents of a log entry that the checker has seen.
@@ -52,10 +52,12 @@ pub struct ObservedGroup {
     /// When each entry that expires sessions was first seen, in nanoseconds. The value is the virtual time plus the sum
     /// of all jumps that the nodes' clocks had made by then.
     pub proposed_ns: BTreeMap<(Index, Term), u64>,
-    /// The rules (cluster version) with which the group began: the highest that were seen on a machine that had not
-    /// applied any entry.
+    /// The rules (cluster version) with which the group began. These are the highest rules seen on a machine that had
+    /// not applied any entry yet.
     pub first_rules: Option<Rules>,
+    /// Digests of the machine's state, if the machine keeps log entries as part of its state.
     pub(crate) kept: KeptStates,
+    /// The effect chain that was first seen at each applied index.
     chains: BTreeMap<Index, [u8; 16]>,
     /// The effect chains of the machine that deliberately computes different outputs.
     mistaken_chains: BTreeMap<Index, [u8; 16]>,
@@ -119,8 +121,9 @@ impl ObservedGroup {
         Ok(())
     }
 
-    /// Returns whether the deliberately differing machine had a different effect chain at the highest index at which
-    /// both it and another replica were seen. Returns `false` if its state may have been copied to other replicas.
+    /// Returns whether the deliberately differing machine had a different effect chain than the other replicas. Only
+    /// the highest index with a chain from each side counts. Returns `false` if the differing state may have been
+    /// copied to other replicas.
     pub(crate) fn has_diverged(&self) -> bool {
         let mut newest_first = self.mistaken_chains.iter().rev();
         let differs = newest_first.find_map(|(at, chain)| Some(self.chains.get(at)? != chain));
@@ -164,6 +167,7 @@ struct ReplicaProgress {
     /// The replica's number. It changes when a new replica of the group replaces the old one on the node.
     replica: ReplicaNumber,
     commit: Index,
+    /// The term and the index of the last entry in the log.
     last: (Term, Index),
     applied: Index,
     /// The term in which the replica is the leader, or `None` if it is not the leader.
@@ -184,10 +188,12 @@ pub struct AgreementChecker {
     pub expiries: Vec<SessionExpiry>,
     /// The replicas that have, at some time, dropped their machine's state for lack of memory.
     pub unloaded: BTreeSet<(NetworkSlot, GroupId)>,
-    /// How often a machine that had applied entries was built again from its checkpoint, which a node does to
+    /// How many times a machine that had applied entries was built again from its checkpoint, which a node does to
     /// defragment its memory.
     pub repacks: u64,
+    /// The progress of each replica at its last check.
     seen: BTreeMap<(NetworkSlot, GroupId), ReplicaProgress>,
+    /// The nodes on whose disks a bit has flipped.
     flipped: BTreeSet<NetworkSlot>,
 }
 

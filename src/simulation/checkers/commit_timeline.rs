@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 /// Records when the commit index of each group advanced.
 #[derive(Debug, Default)]
 pub(crate) struct CommitTimeline {
+    /// The number of the current step of the simulation.
     step: u64,
     /// For each group and each commit index that it had, the first step in which it had that index.
     reached: BTreeMap<GroupId, BTreeMap<Index, u64>>,

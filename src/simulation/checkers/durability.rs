@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// against them.
 #[derive(Debug, Default)]
 pub struct DurabilityChecker {
+    /// The number and the durable index of each replica, as recorded at the end of a process.
     reported: BTreeMap<(NetworkSlot, GroupId), (ReplicaNumber, Index)>,
     /// The replicas that each node had when its current process started to serve.
     present_at_start: BTreeSet<(NetworkSlot, GroupId)>,
@@ -27,8 +28,8 @@ impl DurabilityChecker {
         replicas: impl Iterator<Item = ReplicaView<'a>>,
         damaged: &[GroupId],
     ) {
-        // Forget the old records of the replicas that this process started with. Those that still exist are recorded
-        // again below, and the others were deleted.
+        // Forget the old records of the undamaged replicas that this process started with. Those that still exist are
+        // recorded again below, and the others were deleted.
         let began_with = self
             .present_at_start
             .extract_if(.., |(known, _)| *known == slot);

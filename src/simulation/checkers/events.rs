@@ -1,8 +1,8 @@
 //! Checks the events that clients received from the test machine `Publisher`, which publishes events and sets timers.
 //!
 //! `replay` feeds a group's committed log to the model in this file, which computes the events of each session. The
-//! model shares no code with Margay's own handling of events and timers. It then checks what each session delivered to
-//! its application:
+//! model shares no code with Margay's own handling of events and timers. This file then checks what each session
+//! delivered to its application:
 //!
 //! * Each event has the number, log index and content that the model computed. This shows that timers fire once, on
 //!   time and in order.
@@ -25,6 +25,7 @@ const PENDING_MAX: u64 = 1_024;
 /// The model's record of one session. Its events are numbered from 1, in the order of `events`.
 #[derive(Debug, Default)]
 struct Listener {
+    /// The events for this session, each with the index and the time of the entry that caused it.
     events: Vec<(Index, LogTime, EventPayload)>,
     timeout_ns: u64,
     /// The events up to this number may be missing, because at some time they were too old, or too many were
@@ -32,13 +33,16 @@ struct Listener {
     droppable: u64,
     /// The number of the last event whose acknowledgement is in the log.
     received: u64,
+    /// The index of the entry that ended the session.
     ended: Option<Index>,
 }
 
 /// Computes the events and timers that a group's log must have caused.
 #[derive(Debug, Default)]
 pub(crate) struct EventModel {
+    /// The index of the current entry.
     index: Index,
+    /// The time of the current entry.
     now: LogTime,
     listeners: BTreeMap<SessionId, Listener>,
     /// The number, deadline and period of each timer, in the order in which the timers were set.

@@ -25,7 +25,7 @@ type StampedGroup = (GroupId, Stamp);
 /// number of its history, and the replica's number in that history.
 type Identity = (Stamp, u32, ReplicaNumber);
 
-/// Describes a log up to the index `last` by its lineage, which lists the terms of its entries.
+/// The entries of a log up to the index `last`. `lineage` gives the terms of these entries.
 #[derive(Clone, Debug)]
 struct LogPrefix {
     last: Index,
@@ -114,8 +114,8 @@ impl HistoryChecker {
         }
     }
 
-    /// Records the log and the history of a replica. Returns whether it has replaced another replica of the same group
-    /// id on the node.
+    /// Records the log and the history of a replica. Returns whether this replica has replaced another replica of the
+    /// same group id on the node.
     fn note(&mut self, slot: NetworkSlot, view: &ReplicaView<'_>) -> bool {
         let (replica, group) = (view.replica, view.group);
         let identity = (view.stamp, view.history, replica.number());

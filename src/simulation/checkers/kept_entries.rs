@@ -68,8 +68,11 @@ pub(crate) fn absent_entry(node: &Node) -> Option<String> {
 
 #[derive(Debug)]
 struct StoredValue {
+    /// The index of the entry that stored the value.
     index: Index,
+    /// The part of that entry which holds the value.
     part: u16,
+    /// The session that stored the value.
     session: SessionId,
     /// When the value expires, if it has a timer.
     deadline: Option<LogTime>,
@@ -80,8 +83,11 @@ struct StoredValue {
 /// is never rebuilt from a checkpoint.
 #[derive(Debug)]
 pub(crate) struct KeeperModel {
+    /// The test machine that is modelled.
     keeper: Keeper,
+    /// The stored values, by key.
     keys: BTreeMap<u8, StoredValue>,
+    /// The number of values that were removed by a timer or by the end of their session.
     ended_count: u64,
 }
 

@@ -8,9 +8,9 @@
 //! Each response names a log index. A command that was answered with index `i` must be in the log at `i`, take effect
 //! there, and have the model's output. A query that saw index `i` must have the result that the model gives after `i`.
 //!
-//! `users::history` checks the real-time order of these indexes as the responses arrive. Together, the two checks prove
-//! that every completed operation is linearizable, no acknowledged operation is missing, none took effect twice, and a
-//! session expires only after its timeout in log time.
+//! `users::history` checks the real-time order of these indexes as the responses arrive. Together, the two checks show
+//! that each response fits one sequential execution. No acknowledged command is missing, and none took effect twice.
+//! This file also checks that sessions do not expire too early.
 
 use crate::checkers::agreement::{KnownEntry, ObservedGroup};
 use crate::checkers::events::EventModel;
@@ -35,11 +35,15 @@ const SKIP: u16 = u16::MAX;
 /// The model's state of a session.
 #[derive(Debug)]
 struct ModelSession {
+    /// The id of the client that owns the session.
     client: [u8; 16],
     timeout_ns: u64,
     last_active: LogTime,
+    /// The sequence number of the last applied command.
     applied: SequenceNumber,
+    /// The number of the session's commands that the counting machines (`bench` and `Publisher`) have applied.
     count: u64,
+    /// The running hash of the commands in `count`.
     hash: u64,
 }
 
@@ -48,7 +52,9 @@ struct ModelSession {
 struct Model {
     kind: MachineKind,
     sessions: BTreeMap<SessionId, ModelSession>,
+    /// For each client id, the highest attempt number among its requests to open a session.
     attempts: BTreeMap<[u8; 16], u64>,
+    /// The cluster version under which the group runs.
     rules: Rules,
     /// The log time of the last entry.
     time: LogTime,
@@ -56,7 +62,9 @@ struct Model {
     floor: LogTime,
     /// The log time at which the latest term began.
     elected: LogTime,
+    /// The number of commands that the counting machines (`bench` and `Publisher`) have applied.
     total: u64,
+    /// The version and the value of each key, if the machine is `map`.
     keys: BTreeMap<Vec<u8>, (u64, Vec<u8>)>,
     /// The size limits, if the machine is `map`.
     limits: Limits,

@@ -1,8 +1,8 @@
 //! Records when leaders last heard from each session, to check that no session expires while its client is active.
 //!
 //! The log does not show all activity of a session, so this file watches the frames between clients and nodes. A leader
-//! has *heard* from a session when a request arrives and the leader's response is not a refusal. Such a request is a
-//! command, a query or a keep-alive, or it opens the session or attaches it to a connection.
+//! has *heard* from a session when a request arrives and the leader's response is not a refusal. The requests that
+//! count are commands, queries, keep-alives, and requests to open a session or to attach it to a connection.
 //!
 //! When a leader proposes to expire a session, the simulator records how long that leader had not heard from it. Only
 //! the log shows the session's timeout, and whether the expiry takes effect, so `replay` makes the final check.
@@ -36,8 +36,11 @@ enum PendingRequest {
 /// Tracks when the leader of each term last heard from each session.
 #[derive(Debug, Default)]
 pub struct SessionActivity {
+    /// The unanswered requests with their arrival times, by connection and request number.
     requests: BTreeMap<(ConnectionNumber, u64), (u64, PendingRequest)>,
+    /// The session that each attachment of a connection stands for.
     bound: BTreeMap<(ConnectionNumber, Attachment), GroupSession>,
+    /// For each session and term, the arrival time of the last request that the leader accepted.
     last_active_ns: BTreeMap<(GroupSession, Term), u64>,
 }
 

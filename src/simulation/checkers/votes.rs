@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 /// Records the votes and the leader of each term of each group, and detects conflicts between them.
 #[derive(Debug, Default)]
 pub struct VoteChecker {
+    /// The candidate that each replica has voted for in each term.
     votes: BTreeMap<(GroupId, ReplicaNumber, Term), ReplicaNumber>,
     leaders: BTreeMap<(GroupId, Term), ReplicaNumber>,
 }

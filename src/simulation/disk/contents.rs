@@ -11,8 +11,8 @@
 //! ```
 //!
 //! A power cut splits the writes in the stages `InFlight` and `Written` into sectors, and decides separately whether
-//! each sector is kept, lost, or only *readable*. A readable sector is in the stage `Written` after the restart: the
-//! next sync makes it durable, but another power cut may lose it first.
+//! each sector is kept, lost, or left in the cache (`CrashOutcome::Readable`). A sector in the cache is in the stage
+//! `Written` after the restart: the next sync makes it durable, but another power cut may lose it first.
 
 use crate::disk::fault::{CrashOutcome, CrashOutcomes};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,7 @@ enum WriteStage {
 /// A write that is not durable yet.
 #[derive(Clone, Debug)]
 struct PendingWrite {
+    /// Identifies the write for `finish_write` and `finish_durable`.
     number: u64,
     offset: usize,
     bytes: Vec<u8>,
@@ -49,6 +50,7 @@ pub(crate) struct FileContents {
     visible: Vec<u8>,
     durable: Vec<u8>,
     pending: Vec<PendingWrite>,
+    /// The numbers of the sectors whose reads fail.
     unreadable: BTreeSet<usize>,
 }
 

@@ -17,11 +17,11 @@ pub enum Fault {
     /// The operation fails with an I/O error. If a sync fails, the bytes that it should have made durable stay readable
     /// but never become durable, because a real kernel marks such pages clean.
     Error,
-    /// The write is refused because the disk is full.
+    /// The operation is refused because the disk is full.
     Full,
     /// The write stops after this many bytes, and reports the shorter length.
     Short(usize),
-    /// The write reports success, but nothing is written.
+    /// The write or the sync of a file reports success, but has no effect.
     Lost,
     /// The write reports success, but its bytes land this many bytes after the requested offset.
     Misdirected(u64),
@@ -79,7 +79,7 @@ pub enum CrashOutcome {
 pub enum CrashLoss {
     /// All items have this outcome.
     All(CrashOutcome),
-    /// Item `k` is kept if bit `k` is set, and lost otherwise. Items after the first 64 follow bit 63.
+    /// Item `k` is kept if bit `k` is set, and lost otherwise. Bit 63 also decides all later items.
     Mask(u64),
     /// Each outcome is drawn at random from this seed.
     Drawn(u64),
@@ -106,6 +106,7 @@ impl CrashLoss {
 #[derive(Debug)]
 pub(crate) struct CrashOutcomes {
     loss: CrashLoss,
+    /// The number of the next item.
     at: u32,
     random: Random,
 }

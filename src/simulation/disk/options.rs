@@ -8,7 +8,7 @@ use std::time::Duration;
 pub struct DiskOptions {
     /// The seed for the disk's own random choices: the latencies, and the order in which tasks are polled.
     pub seed: u64,
-    /// The unit that a power cut keeps or loses as a whole: 512 bytes or 4 KiB.
+    /// The unit that a power cut keeps or loses as a whole, for example 512 bytes or 4 KiB.
     pub sector_bytes: usize,
     /// The limit on the sum of the lengths of all files.
     pub capacity_bytes: u64,

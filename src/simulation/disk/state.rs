@@ -32,19 +32,26 @@ pub(crate) struct DiskState {
     pub(crate) options: DiskOptions,
     pub(crate) process_epoch: u64,
     pub(crate) is_power_off: bool,
+    /// The faults that are planned for the current process.
     pub(crate) plan: FaultPlan,
+    /// The number of operations that the current process has started.
     pub(crate) operation_count: u64,
     pub(crate) now: Duration,
     pub(crate) names: Namespace,
+    /// The contents of all files that were ever created, indexed by `FileId`.
     pub(crate) files: Vec<FileContents>,
     pub(crate) in_flight: Vec<InFlightWrite>,
+    /// New tasks that the executor has not taken yet.
     pub(crate) spawned: Vec<Task>,
+    /// The wakers of the `DiskTimer`s, each with the time at which it is due.
     waiting: Vec<(Duration, Waker)>,
     write_count: u64,
     pub(crate) written_bytes: u64,
+    /// The number of imaginary shards that compete for the rate limit of background I/O.
     pub(crate) busy_shards: u32,
     /// The limits on IOPS and bandwidth that the node is configured with.
     pub(crate) budget: Option<Arc<DiskBudget>>,
+    /// The memory usage that the node is told it has.
     pub(crate) memory: Option<MemoryUse>,
     random: Random,
 }

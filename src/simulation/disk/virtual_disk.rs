@@ -16,9 +16,9 @@
 //!
 //! Invariants:
 //! * Equal seeds, fault plans and calls give equal bytes, completions and errors.
-//! * A durable write whose successful completion was taken survives every power cut, unless it had the fault `Lost` or
-//!   `Misdirected`. A write whose completion was not taken is still in flight, and a power cut may keep any of its
-//!   sectors.
+//! * A durable write keeps the bytes that its completion reported through every power cut, provided that the file's
+//!   name is durable. The faults `Lost` and `Misdirected` are exceptions. A write whose completion was not taken is
+//!   still in flight, and a power cut may keep any of its sectors.
 //! * A power cut decides what remains of everything that was written but not synced. This includes file names and file
 //!   lengths.
 
@@ -55,6 +55,7 @@ pub struct VirtualFile(FileId);
 pub struct VirtualDisk {
     state: Rc<RefCell<DiskState>>,
     tasks: Rc<RefCell<Tasks>>,
+    /// The number of the process that this handle belongs to.
     process_epoch: u64,
     shard: ShardId,
 }
@@ -293,7 +294,8 @@ impl VirtualDisk {
         self.state.borrow_mut().memory = memory;
     }
 
-    /// Sets the values of the settings `disk.iops` and `disk.bandwidth`. They take effect at the node's next start.
+    /// Sets the values of the settings `disk.iops` and `disk.bandwidth`. Call this before the node starts, because a
+    /// shard configures the pacing of its log writes only once.
     pub fn set_limits(&self, iops: Option<u64>, bytes_per_second: Option<u64>) {
         self.state.borrow_mut().budget = DiskBudget::new(iops, bytes_per_second).map(Arc::new);
     }

@@ -148,7 +148,9 @@ impl Decode<'_> for MistakePlan {
 /// A state machine that counts commands as the machine `bench` does, but has the deliberate bug that its options name.
 pub struct FaultyMachine {
     mistake_plan: MistakePlan,
+    /// The number of commands applied.
     total: u64,
+    /// For each session id, the number of its commands and their running hash.
     sessions: BTreeMap<u64, (u64, u64)>,
 }
 

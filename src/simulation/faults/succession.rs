@@ -22,11 +22,13 @@
 use crate::network::NetworkSlot;
 use margay_types::{GroupId, Index, Term};
 
-/// The group on which the adversary acts, and the nodes of its first leader and of the follower.
+/// The group on which the adversary acts, and the nodes that have a role in the script.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Participants {
     pub(crate) group: GroupId,
+    /// The node of the first leader.
     pub(crate) first: NetworkSlot,
+    /// The node of the follower that is to replace its entry.
     pub(crate) follower: NetworkSlot,
     /// The term of the first leader.
     pub(crate) term: Term,
@@ -53,6 +55,8 @@ pub(crate) enum SuccessionStage {
 #[derive(Debug)]
 pub struct Succession {
     pub(crate) stage: SuccessionStage,
+    /// The virtual time at which the adversary gives up, unless it has reached the next stage.
     pub(crate) until_ns: u64,
+    /// The network paths that the adversary has cut, each as sender and receiver.
     pub(crate) cuts: Vec<(NetworkSlot, NetworkSlot)>,
 }

@@ -1,8 +1,9 @@
 //! Lists the *trials*: the faults, operator activities and checkers that can be enabled individually for a simulated
 //! run.
 //!
-//! Every run has the trials in [`Trials::ALWAYS_ON`]. The others make runs longer, so each seed draws only some of
-//! them. Trials that are named on the command line replace this draw.
+//! Each seed has the trials in [`Trials::ALWAYS_ON`]. The others make runs longer, so each seed draws only some of
+//! them. Trials that are named on the command line replace this draw. A run with `Trial::Recovery` ignores all other
+//! trials except `Moving` and `Replacing`.
 //!
 //! Some tests rely on what happens in the run of a particular seed, and another trial would change that run. Several
 //! trials are therefore drawn only from a certain seed on.
@@ -62,7 +63,8 @@ pub enum Trial {
     /// A fault: a second process is started on a copy of a node's disk, and takes the node's place while the node is
     /// paused.
     Twins,
-    /// While other faults occur, an operator takes backups that show all their groups at a single point in time.
+    /// While other faults occur, an operator takes backups that are meant to show all their groups at a single point in
+    /// time.
     Holds,
     /// A fault: nodes are short of memory, so they refuse commands, stop applying entries, or drop the states of their
     /// machines.
@@ -80,7 +82,7 @@ pub enum Trial {
 }
 
 impl Trial {
-    /// All trials. Those that every run has come first.
+    /// All trials. Those of `Trials::ALWAYS_ON` come first.
     pub const ALL: [Self; 29] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
@@ -213,7 +215,7 @@ impl Trial {
 pub struct Trials(u32);
 
 impl Trials {
-    /// The trials that every run has.
+    /// The trials that are enabled for every seed. A run with `Trial::Recovery` ignores them.
     pub const ALWAYS_ON: [Trial; 10] = *Trial::ALL.first_chunk().expect("some of all");
 
     /// Returns the set that contains only [`Self::ALWAYS_ON`].

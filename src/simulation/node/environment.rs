@@ -26,8 +26,8 @@ impl Environment for VirtualEnvironment {
     type Clock = Box<dyn Clock>;
 }
 
-/// The clock of a simulated node. It shows the time that the simulator last set. If its flag is set, it also reports
-/// that time as the calendar date.
+/// The clock of a simulated node. It shows the time that the simulator last set. If the second field is `true`, it also
+/// reports that time as the calendar date.
 #[derive(Clone, Debug, Default)]
 pub struct VirtualClock(Rc<Cell<u64>>, pub(crate) bool);
 
@@ -63,12 +63,14 @@ pub struct Outgoing {
     pub notices: Vec<margay_engine::shard::Notice>,
 }
 
-/// The output that the simulator has not taken yet, the peers that the shard wants to reach, and the bytes in flight to
-/// each peer.
+/// The state that the clones of a `VirtualOutbox` share.
 #[derive(Debug, Default)]
 struct OutboxState {
+    /// The output that the simulator has not taken yet.
     outgoing: Outgoing,
+    /// The peers (shards of other nodes) to which the shard wants connections.
     wanted: Rc<[PeerAddress]>,
+    /// The number of bytes in flight to each peer.
     backlog_bytes: BTreeMap<PeerId, u64>,
 }
 

@@ -14,7 +14,8 @@ impl Node {
         self.shards().flat_map(Shard::damaged_groups).collect()
     }
 
-    /// Returns whether the node is serving, has no damaged replica, and could repair one.
+    /// Returns whether the node is serving, has no damaged replica, and has a cluster version and a disk format that
+    /// allow repairs.
     ///
     /// In addition, each of its replicas must be a member of its group, and must see no membership change in progress.
     /// Each must also have `Standing::Intact`, which a replica loses, for example, if it has forgotten a vote or an

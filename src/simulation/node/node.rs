@@ -97,10 +97,10 @@ pub struct Node {
     pub clock_fast_ppm: u64,
     /// How much too slowly the node's clock runs, in parts per million. Its ticks are slowed equally.
     pub clock_slow_ppm: u64,
-    /// Whether the node believes that it runs without a hypervisor. Such a node uses leader leases for reads without
-    /// being configured to.
+    /// Whether the node believes that it runs without a hypervisor. The setting `auto` enables leader leases only on
+    /// such a node.
     pub is_bare_metal: bool,
-    /// Whether an injected disk fault that has ended may still cause errors in the current process.
+    /// Whether the disk was full earlier in the current process, which may still cause errors.
     pub is_disk_faulty: bool,
     /// Whether bits have flipped on the node's disk, so that its replicas may be damaged.
     pub is_flipped: bool,
@@ -111,6 +111,7 @@ pub struct Node {
     pub is_disk_full: bool,
     /// Whether the checkers examine all replicas of the node after each turn.
     pub is_checked: bool,
+    /// What each shard has processed so far.
     pub(crate) work: BTreeMap<ShardId, WorkCounters>,
     /// The identity that all clients share, if they have certificates.
     principal: Option<Principal>,
@@ -119,7 +120,9 @@ pub struct Node {
     outboxes: Vec<VirtualOutbox>,
     clock: VirtualClock,
     next_tick_ns: u64,
+    /// The results of writes that completed during the boot. The shards get them in their first turn.
     early_completions: Vec<Completion>,
+    /// The messages in flight between the node's shards.
     mailboxes: Mailboxes,
     pub(super) seed: u64,
 }

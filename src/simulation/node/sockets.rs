@@ -1,8 +1,8 @@
 //! Manages the connections of one simulated node: performs their handshakes, and splits the received bytes into frames.
 //! It replaces the socket code of the real server.
 //!
-//! Each side of a connection first sends a *hello*. The accepting side checks the hello as the real server does, and
-//! the dialing side checks the hello that it gets in response. A connection with an error is closed.
+//! Each side of a connection first sends a *hello*. The accepting side checks this hello, and the dialing side checks
+//! the hello that it gets in response. A connection with an error is closed.
 //!
 //! A *peer* is a shard of another node. If a node refuses a peer of its own cluster because it does not expect that
 //! peer, the two nodes may exchange their tables of the cluster's nodes. That is called an *introduction*, and
@@ -71,6 +71,7 @@ struct Socket {
     /// The shard that owns the connection: the shard that dialed, or the shard that the incoming hello named.
     shard: ShardId,
     remote: RemoteEnd,
+    /// The bytes of the other end's hello that have arrived so far.
     hello: Vec<u8>,
     splitter: Splitter,
 }
@@ -93,6 +94,7 @@ pub struct ReceiveEffects {
 #[derive(Debug, Default)]
 pub struct Sockets {
     sockets: BTreeMap<ConnectionNumber, Socket>,
+    /// The established connection between each local shard and each peer.
     peers: BTreeMap<(ShardId, PeerId), ConnectionNumber>,
 }
 
@@ -176,7 +178,7 @@ impl Sockets {
     }
 
     /// Handles bytes that arrived on a connection: completes the handshake if necessary, and turns frames into inputs.
-    /// A datagram always holds whole frames.
+    /// A datagram holds whole frames, unless the end of its connection has truncated it.
     pub fn on_bytes(
         &mut self,
         connection: ConnectionNumber,

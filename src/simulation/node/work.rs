@@ -10,8 +10,11 @@ pub(crate) struct WorkCounters {
     /// The number of turns (iterations of the event loop) in which the shard had work. Idle turns are not counted: the
     /// simulator runs all shards of a node together, but a real core would sleep.
     pub(crate) turns: u64,
+    /// The number of frames received from other nodes.
     pub(crate) peer_frames: u64,
+    /// The size of the frames received from other nodes.
     pub(crate) peer_bytes: u64,
+    /// The number of messages received from other shards of the same node.
     pub(crate) sibling_messages: u64,
     /// The number of completed writes to the log.
     pub(crate) writes: u64,

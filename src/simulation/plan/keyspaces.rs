@@ -64,8 +64,11 @@ pub(crate) fn plan_usual(
 /// The optional keyspaces of a run. A field is `None` or empty if the run does not have that keyspace.
 #[derive(Clone, Debug)]
 pub(crate) struct OptionalKeyspaces {
+    /// The options of the keyspace `idle`. They set only the size of its state, and no bug.
     idle: Option<MistakePlan>,
+    /// The options of the keyspace `mistaken`, which name its deliberate bug.
     mistaken: Option<MistakePlan>,
+    /// The machines that retain log entries. Each gets a keyspace.
     keepers: Vec<Keeper>,
 }
 

@@ -9,8 +9,8 @@ use crate::users::operator::Operator;
 use margay_types::{GroupId, NodeId, Random};
 use margay_wire::admin::{Intent, ReplicaReplace};
 
-/// Only groups with an id below this number are chosen. Every run has them, because it has group 0 (the metadata group)
-/// and creates two keyspaces at the beginning.
+/// Only groups with an id below this number are chosen. Every run has these groups, because it has group 0 (the
+/// metadata group) and creates two keyspaces at the beginning.
 const GROUPS: u32 = 3;
 
 /// Plans up to four replacements, if the run has `Trial::Replacing` and at least three nodes. In a cluster of one node,

@@ -19,7 +19,7 @@ use margay_wire::admin::ClusterSetting;
 /// other clocks that run slightly fast.
 const SLOW_PPM_MAX: u64 = (100 - LEASE_PERCENT) * 10_000 - 1_000;
 
-/// Decides whether the run uses leases, which half of the runs with a recent enough cluster version do. In half of the
+/// Decides whether the run uses leases. Half of the runs with a recent enough cluster version use them. In half of the
 /// runs with leases, the operator also raises the election timeout and later resets it.
 ///
 /// Returns by how many parts per million the clock of each node is slow. Returns an empty vector for a run without

@@ -1,11 +1,16 @@
 //! Simulates an operator who takes backups while faults are injected, and checks these backups.
 //!
 //! A backup of several groups may claim to be *of one moment*: there was an instant at which the committed log of each
-//! group ended at that group's saved checkpoint. To achieve that, each leader appends a checkpoint entry and then
-//! *holds*, which means that it appends nothing more. A hold is *unbroken* if it lasts until the operator releases it.
-//! It can also break earlier, for example by a timeout. The leader also *pins* the checkpoint, so that the checkpoint
-//! stays available for reading. If all leaders report that their holds were unbroken, this file checks the claim
-//! against the commits that the simulator has observed.
+//! group ended at that group's saved checkpoint. The leaders achieve that as follows:
+//!
+//! * Each leader appends a checkpoint entry and then *holds*: it appends nothing more until the operator releases it,
+//!   or until a timeout.
+//! * The leader *pins* the checkpoint, so that the checkpoint stays available for reading.
+//! * A hold is *unbroken* if the leader had appended nothing when the release arrived, and a quorum then confirms that
+//!   it still leads.
+//!
+//! If all leaders report unbroken holds, this file checks the claim against the commits that the simulator has
+//! observed.
 //!
 //! ```text
 //!   Prepare ──> Hold, until all are Committed ──> Release, until all are Unbroken ──> check ──> read ──> Drop
@@ -32,10 +37,11 @@ const MS: u64 = 1_000_000;
 /// The longest pause between two backups.
 const PAUSE_NS_MAX: u64 = 400 * MS;
 
-/// The longest stall of the operator between two steps. It is longer than a hold and an election.
+/// The longest stall of the operator between two steps. With the default election timeout, it is longer than a hold's
+/// timeout plus an election.
 const STALL_NS_MAX: u64 = 1_500 * MS;
 
-/// How often a step is sent for one group before the backup is abandoned.
+/// The maximum number of times that a step is sent for one group before the backup is abandoned.
 const REPEATS_MAX: usize = 40;
 /// The pause before a step is sent again.
 const REPEAT_PAUSE_NS: u64 = 5 * MS;
@@ -46,7 +52,9 @@ const GROUPS_MAX: u64 = 4;
 /// One attempt to take a backup.
 struct Backup<'a> {
     terminal: Terminal<'a>,
+    /// The random id that identifies this attempt to the leaders.
     run: u64,
+    /// For each group in the backup, the node that believed itself to be the leader at the start.
     leaders: BTreeMap<GroupId, NetworkSlot>,
 }
 

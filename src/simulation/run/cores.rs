@@ -33,8 +33,9 @@ const CALM_NS: u64 = 1_000 * MS;
 /// How long the cluster may take to form, or to answer the commands.
 const TIMEOUT_NS: u64 = 20_000 * MS;
 
-/// The names of the counters. A *turn* is one iteration of a shard's event loop. A *peer* is a shard of another node,
-/// and a *sibling* is another shard of the same node. A *hop* is a request that is forwarded to a sibling.
+/// The names of the counters, as the table's headings. A *turn* is one iteration of a shard's event loop. A *peer* is a
+/// shard of another node, and a *sibling* is another shard of the same node. A *hop* is a request that is forwarded to
+/// a sibling.
 pub const COLUMNS: [&str; 7] = [
     "turns",
     "peer frames",
@@ -53,7 +54,8 @@ pub type Row = [u64; COLUMNS.len()];
 pub struct WorkCounts {
     /// The work of all shards, per thousand commands.
     pub all: Row,
-    /// The work of shard 0 of all nodes, per thousand commands of that shard's share of the load.
+    /// The work of shard 0, summed over the nodes, and multiplied by the number of shards per node. Like `all`, it is
+    /// given per thousand commands, so the two are equal if shard 0 does an average share.
     pub first: Row,
 }
 

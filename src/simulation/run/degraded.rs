@@ -55,8 +55,8 @@ impl World {
             return Ok(());
         }
         self.heal();
-        // If one node has lost data and a second node breaks, the cluster may need an operator. This check follows
-        // `heal`, because `heal` carries out the bit flips that were still scheduled.
+        // If one node has lost data and a second node breaks, the cluster may need an operator. This condition is
+        // tested after `heal`, because `heal` carries out the bit flips that were still scheduled.
         if self.has_damaged_node() {
             return Ok(());
         }

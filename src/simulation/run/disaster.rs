@@ -38,7 +38,7 @@ const MS: u64 = 1_000_000;
 const TIMEOUT_NS: u64 = 20_000 * MS;
 /// The nodes are not lost until the clients have completed this many commands.
 const COMMANDS_MIN: u64 = 10;
-/// How often an operator runs `margay recover` in each round in which the command may be killed.
+/// How many times an operator runs `margay recover` in each of the two rounds with faults.
 const UNLUCKY_RUNS: u32 = 3;
 /// The maximum number of attempts to recover after the faults have ended. The first attempts may still fail from the
 /// effects of the last faults.
@@ -46,7 +46,7 @@ const CALM_RUNS_MAX: u32 = 10;
 /// Part of the error with which `margay recover` refuses a group that has only new replicas, which never caught up.
 const UNFILLED: &str = "no node that answers has a filled replica";
 
-/// Whether the surviving nodes can reach each other during the recovery.
+/// Says whether the surviving nodes can reach each other during the recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SurvivorLinks {
     Together,
@@ -201,7 +201,7 @@ impl<'a> Disaster<'a> {
     }
 
     /// Stops the lost nodes, and switches off the checks that a recovery would violate. Unless `links` is `Together`,
-    /// it also partitions the survivors, and lets each client reach only one side.
+    /// it also partitions the survivors, and lets each client reach only one side of the partition.
     fn lose_majority(&self) {
         let (lost, links) = (&self.lost, self.links);
         self.terminal
@@ -381,9 +381,9 @@ async fn finish(operator: &mut RecoveryOperator<'_>) -> Result<(), String> {
     outcome.map_err(|why| format!("the recovery fails in a calm world: {why}"))
 }
 
-/// Drops the replicas of losing forks and of groups that group 0 does not know, once their nodes have set them aside
-/// (quarantined them). Continues until each group has one history and all its replicas are up to date. Returns the ids
-/// of the groups.
+/// Drops unwanted replicas once their nodes have set them aside (quarantined them). A replica is unwanted if its
+/// history is not the chosen one, or if group 0 does not know its group. Continues until each group has one history and
+/// all its replicas are up to date. Returns the ids of the groups.
 async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<GroupId>, String> {
     let end_ns = operator.terminal.now_ns() + TIMEOUT_NS;
     let mut was_converged = false;
@@ -416,7 +416,7 @@ async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<Gro
     }
 }
 
-/// Returns the number of the history to keep. Among the histories with a leader, it has the most recoveries.
+/// Returns the number of the history to keep: the one with the most recoveries among those that have a leader.
 fn chosen_history(replicas: &[Survivor]) -> Option<u32> {
     let led = replicas.iter().filter(|it| it.remains.leader.is_some());
     let ranks = led.map(|it| (it.history.recoveries().len(), it.history.number()));

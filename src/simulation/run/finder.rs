@@ -91,8 +91,8 @@ pub fn complaint(broken: Option<Mutant>, seed: u64, faulty_ms: u64) -> Option<St
     outcome.err()
 }
 
-/// Returns the first run that detects the mutant `broken`. Each item of `lengths` has the duration of the faults in
-/// milliseconds, and the seeds to try with that duration.
+/// Returns the first run that detects the mutant `broken`. Each item of `lengths` consists of the duration of the
+/// faults in milliseconds, and the seeds to try with that duration.
 #[must_use]
 pub fn find(broken: Mutant, lengths: &[(u64, RangeInclusive<u64>)]) -> Option<Detection> {
     let runs = lengths

@@ -39,7 +39,7 @@ const POLL_INTERVAL_NS: u64 = 500 * MS;
 impl World {
     /// Runs the scenario that the module header describes. The phases with faults after the copy and after the rollback
     /// each last `faulty_ns`. Returns the number of replicas that were fenced. The rollback is skipped if the cluster
-    /// could not recover from it.
+    /// might not be able to recover from it.
     pub(crate) fn put_older_disk_back(&mut self, faulty_ns: u64) -> Result<u64, String> {
         let slot = self.draw_node();
         if self.nodes.len() < 3 || self.nodes[slot].membership().is_none() {

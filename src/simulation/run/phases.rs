@@ -35,7 +35,7 @@ pub struct Report {
     pub entries: u64,
     /// How many of the committed entries are checkpoint entries.
     pub checkpoints: u64,
-    /// How often a replica received the state of another replica.
+    /// How many times a replica received the state of another replica. Only the replicas that exist at the end count.
     pub refills: u64,
     /// How many of the committed entries are commands that a state machine may keep as part of its state.
     pub keeping_entries: u64,
@@ -43,21 +43,21 @@ pub struct Report {
     /// count.
     pub copied_bytes: u64,
     /// How many replicas were fenced (excluded from quorums because they had forgotten votes or entries). This counts
-    /// the replicas of a node whose disk was rolled back, or for which a clone had acted.
+    /// the replicas of a node whose disk was rolled back, or in whose name a process on a copy of its disk had acted.
     pub fences: u64,
     /// How many bits flipped in the network.
     pub flipped_bits: u64,
-    /// How many backups of several groups had saved all their groups at the same moment.
+    /// How many backups of several groups claimed, correctly, to show all their groups at a single point in time.
     pub moments: u64,
     /// How many replicas dropped their state for lack of memory.
     pub unloads: u64,
-    /// How often a replica rebuilt its state in order to defragment its memory.
+    /// How many times a replica rebuilt its state in order to defragment its memory.
     pub repacks: u64,
     /// How many changes of a state machine's options the operator saw take effect.
     pub alterations: u64,
-    /// How often the simulator made a follower replace an entry with an entry of a lower term.
+    /// How many times the simulator made a follower replace an entry with an entry of a lower term.
     pub falls: u64,
-    /// How often a group was recovered by force.
+    /// How many times a group was recovered by force.
     pub recoveries: u64,
     /// How many pairs of log histories have forked, through separate forced recoveries of the same group.
     pub forks: u64,

@@ -1,5 +1,5 @@
 //! Checks that an idle cluster writes almost nothing, and that its logs do not grow. The clients keep their sessions
-//! open, but send no requests.
+//! open, but send no commands or queries.
 //!
 //! The check measures how many bytes each node writes and stores, and compares them with allowances. Most allowances
 //! are multiples of the size of a log segment, or of the *large states*, which are the machine states that the run has
@@ -52,6 +52,7 @@ const SEGMENTS_RESERVED: u64 = 2;
 struct DiskUsage {
     written_bytes: u64,
     used_bytes: u64,
+    /// The sum of the last log indexes of the node's replicas.
     entries: u64,
     /// The disk space that the node's kept entries may take. Copying them may also write this many bytes.
     keeping_bytes: u64,

@@ -1,9 +1,9 @@
 //! Simulates an operator who runs `margay recover`, which forces groups to continue without their quorum.
 //!
 //! The operator sends the same requests as the real command, and uses the command's own `Decisions` to choose the logs
-//! that are kept. Each attempt has a *ballot*, a number that is higher than any that the reachable nodes have promised
-//! so far. Before the attempt recovers a group, these nodes must promise to reject lower ballots. Group 0, the metadata
-//! group, is recovered before the other groups.
+//! that are kept. Each attempt has a number, its *ballot*. Before the attempt recovers a group, the reachable nodes
+//! must promise to reject lower ballots. The ballot must therefore be higher than those of their earlier promises.
+//! Group 0, the metadata group, is recovered before the other groups.
 
 use crate::network::NetworkSlot;
 use crate::run::terminal::{PAUSE_NS, Terminal};
@@ -17,7 +17,8 @@ use margay_wire::admin::{
 };
 use std::collections::BTreeSet;
 
-/// How often a step is repeated while the replica still believes in its last leader, or has not become the leader yet.
+/// The maximum number of times that a step is repeated while the replica still believes in its last leader, or has not
+/// become the leader yet.
 const TRIES_MAX: u32 = 100;
 /// The maximum delay between a request and the power cut that is injected for it.
 const POWER_CUT_NS: u64 = 40_000_000;
@@ -104,9 +105,9 @@ impl RecoveryOperator<'_> {
         Ok(has_system)
     }
 
-    /// Returns the surviving replicas of a group. Returns an empty list for a stuck group, other than group 0, whose
-    /// replicas are all new and never caught up. With `takes_all`, those replicas are dropped, as the real command
-    /// advises, so that the group can be restarted.
+    /// Returns the surviving replicas of a group. The list is empty if the group is stuck and all its replicas are new,
+    /// so that none has caught up. That rule does not apply to group 0. With `takes_all`, those replicas are dropped,
+    /// as the real command advises, so that the group can be restarted.
     async fn find_filled_replicas(
         &mut self,
         decisions: &Decisions,
@@ -237,8 +238,8 @@ impl RecoveryOperator<'_> {
         (answer == DONE).then_some(()).ok_or(format!("{answer:?}"))
     }
 
-    /// Updates group 0 with what it may have forgotten: that the group ids up to `last` are taken, and the rows of its
-    /// node table. Also reports which nodes are given up.
+    /// Tells group 0 what it may have forgotten. It marks the group ids up to `last` as taken, restores the rows of the
+    /// node table, and reports which nodes are given up.
     async fn conclude(&mut self, decisions: &Decisions, last: GroupId) -> Result<(), String> {
         let up: Vec<NetworkSlot> = decisions.up().map(slot_of).collect();
         let count_on = GroupsCountOn(decisions.cluster(), last);

@@ -148,8 +148,8 @@ impl ScaleRun<'_> {
         self.terminal.wait_for(PHASE_NS, lack).await
     }
 
-    /// Requests a change of the cluster's node table. The request goes to the founding nodes, which are the voters of
-    /// group 0. Their leader is asked first.
+    /// Requests a change of the cluster's node table. The request goes to the founding nodes. If one of them leads
+    /// group 0, it is asked first.
     async fn change(&self, change: NodeChange) -> Result<NodeChanged, String> {
         let mut founders: Vec<NetworkSlot> = (0..FOUNDERS).collect();
         founders.sort_by_key(|slot| {

@@ -196,8 +196,8 @@ impl World {
         left
     }
 
-    /// Describes the problem if a session is still suspended, or does not read at the node that its strategy asks for.
-    /// A client suspends a session when the group has not confirmed the session for too long.
+    /// Describes the problem if a session is still suspended, or if it sends its queries to another node than `read_at`
+    /// asks for. A client suspends a session when the group has not confirmed the session for too long.
     fn unsettled(&self, client: &Client, session: &ClientSession) -> Option<String> {
         let (group, id) = (session.group, session.id.filter(|_| session.is_renewed())?);
         if self.is_given_up(group) {

@@ -32,7 +32,7 @@ const MS: u64 = 1_000_000;
 const NAME: &str = "simulated";
 /// The mean interval between two bit flips on disks.
 const FLIP_NS: u64 = 1_500 * MS;
-/// The mean interval between two memory shortages, and between two periods of memory fragmentation.
+/// The mean interval of each of the two memory faults, shortage and fragmentation.
 const SHORTAGE_NS: u64 = 1_200 * MS;
 /// The maximum padding of a command in runs whose log segments must fill up.
 const LARGE_FILLER_BYTES: u64 = 16_000;

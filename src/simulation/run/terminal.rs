@@ -68,6 +68,7 @@ pub(crate) struct Terminal<'a> {
 enum RequestFailure {
     /// The node refused the request for a transient reason.
     NotYet,
+    /// The request failed for another reason, and is not retried.
     Failed(String),
 }
 
@@ -107,8 +108,8 @@ impl<'a> Terminal<'a> {
         self.find(self.now_ns() + time_ns, |_| None::<()>).await;
     }
 
-    /// Waits until `lacks`, which describes what is still missing, returns `None`. Fails with the last description
-    /// after `time_ns`.
+    /// Waits until `lacks` returns `None`. Until then, `lacks` returns a description of what is still missing. Fails
+    /// with the last description after `time_ns`.
     pub(crate) async fn wait_for(
         self,
         time_ns: u64,

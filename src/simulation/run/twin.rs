@@ -12,8 +12,8 @@
 //! If the node has an even network slot, the twin also inherits the node's boot id, and never runs beside the node. To
 //! the other nodes, it then looks as if the node were reverted to a snapshot of both its memory and its disk.
 //!
-//! No other faults are injected meanwhile. If no node saw both processes at once, they could make a group's log
-//! diverge.
+//! No other faults are injected meanwhile. A fault could prevent every node from seeing the twin and the original at
+//! once, and the two processes could then make a group's log diverge.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome, FaultPlan};
 use crate::disk::options::DiskOptions;
@@ -50,6 +50,7 @@ const SLOTS_AFTER_OPERATOR: NetworkSlot = 64;
 /// The process that runs on the copied disk. The checkers do not inspect its state.
 struct Twin {
     node: Node,
+    /// The connections that the twin has dialed.
     connections: BTreeSet<ConnectionNumber>,
     next_dial_ns: u64,
 }

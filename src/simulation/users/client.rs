@@ -46,11 +46,15 @@ pub struct Client {
     options: WorkloadOptions,
     random: Random,
     trace: Trace,
+    /// The protocol's id for each connection of the simulated network.
     sockets: BTreeMap<ConnectionNumber, ConnectionId>,
+    /// The reverse of `sockets`.
     numbers: BTreeMap<ConnectionId, ConnectionNumber>,
     sessions: Vec<ClientSession>,
     queries: QueryTracker,
+    /// The virtual time of the application's next random action.
     next_action_ns: u64,
+    /// A counter from which the contents of commands are derived.
     next_number: u64,
     /// Whether the client starts no new work on its own, and only completes its pending requests. This is set at the
     /// end of a run.
@@ -347,7 +351,7 @@ impl Client {
         }
     }
 
-    /// Opens one more session. At the end of a run, [`Self::submit_last`] is used to submit a command in it.
+    /// Opens one more session, in the group `offered`. [`Self::submit_last`] can then submit a command in it.
     pub fn open_one(&mut self, offered: OfferedGroup) {
         let strategy = draw_strategy(&mut self.random, self.node_count);
         let key = self.protocol.open_session_as(offered.0, strategy);

@@ -34,6 +34,7 @@ struct CachedReport {
     mapped: Vec<String>,
     text: String,
     fresh_until_ns: u64,
+    /// No report is logged before this time.
     quiet_until_ns: u64,
 }
 

@@ -45,6 +45,7 @@ pub(crate) fn new_thread(name: &str) -> io::Result<(Handle, oneshot::Sender<()>)
 /// Tracks whether a connection is in use.
 #[derive(Debug)]
 pub(crate) struct Activity {
+    /// Counts the calls in progress: each `CallGuard` holds a clone.
     calls: Arc<()>,
     last_call_ns: AtomicU64,
 }
@@ -81,14 +82,16 @@ impl Activity {
 /// Limits the number of open connections, and evicts unused connections when the limit is reached.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlots {
+    /// The total number of slots.
     count: usize,
     free: Arc<Semaphore>,
-    /// Has one subscriber for each connection that has not sent a byte yet. `crowded` evicts the oldest of those
-    /// connections.
+    /// Has one subscriber for each connection that has not sent a byte yet. Sending on it closes all those connections.
     silent: watch::Sender<()>,
+    /// Evicts the oldest connection that has not sent a byte yet.
     crowded: Notify,
     /// Wakes all connections, so that the idle ones close themselves.
     search: Notify,
+    /// The time at which `search` was last notified.
     searched_ns: AtomicU64,
     disconnects: Disconnects,
 }

@@ -29,6 +29,7 @@ pub(crate) struct MemoryPool(Arc<Shared>);
 struct Shared {
     bytes_max: usize,
     used_bytes: AtomicUsize,
+    /// Notified when a reservation cannot grow because the pool is exhausted.
     refused: Notify,
 }
 
@@ -75,6 +76,7 @@ impl MemoryPool {
 pub(crate) struct Reservation {
     pool: MemoryPool,
     bytes: usize,
+    /// How many times each byte counts against the pool.
     copies: usize,
 }
 

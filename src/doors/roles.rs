@@ -2,8 +2,10 @@
 //! in its certificate.
 //!
 //! The cluster sees only the proxy's own principal, so the proxy must check its callers itself. For the same reason, no
-//! caller gets more rights than the proxy has. The proxy fetches the grants twice a second, from one node after the
-//! other. If it reaches no node, it keeps using the last grants that it knows, as a node does.
+//! caller gets more rights than the proxy has.
+//!
+//! The proxy fetches the grants about twice a second, and asks the nodes in turn. If it reaches no node, it keeps using
+//! the last grants that it knows.
 
 use margay_client::clock::now_ns;
 use margay_client::operator::{Deadline, Line, OperatorError, ask_cluster};
@@ -30,17 +32,18 @@ const DENIALS_PAUSE_NS: u64 = 1_000_000_000;
 #[derive(Debug)]
 pub struct Roles {
     grants: watch::Sender<Grants>,
+    /// No denied access is logged before this time.
     quiet_until_ns: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Grants {
     table: AccessTable,
-    /// The number of forced recoveries that the metadata group (group 0) had gone through when `table` was read. A
-    /// forced recovery can lower the table's revision.
+    /// How many forced recoveries (restarts of a group after the loss of its quorum) the metadata group had gone
+    /// through when `table` was read. Such a recovery can lower the table's revision.
     recovery_count: usize,
     /// The principals that every responding node has configured as an administrator. A name that is removed from the
-    /// configuration thus loses its rights as soon as the first node has restarted.
+    /// configuration thus loses its rights as soon as one restarted node has been polled.
     administrators: Vec<String>,
 }
 
@@ -55,11 +58,14 @@ pub(crate) struct Principal {
 /// Polls the nodes in turn for the grants, and follows the nodes that join and leave the cluster.
 struct GrantPoller {
     cluster: ClusterId,
+    /// The configured node addresses.
     endpoints: Vec<String>,
+    /// The node addresses from the latest cluster map.
     members: Vec<String>,
     /// The nodes that answered their latest poll, by address. Each has its connection, and the administrators that it
     /// reported.
     lines: BTreeMap<String, (Line, Vec<String>)>,
+    /// The number of polls so far, which selects the next node.
     turn: usize,
 }
 
@@ -200,8 +206,8 @@ impl Principal {
         }
     }
 
-    /// Checks that the principal has at least `role` in the keyspace. Every role includes the lowest role, `backup`.
-    /// The error names the missing role, and is also logged, at a limited rate.
+    /// Checks that the principal has at least `role` in the keyspace. `Role::Backup` sorts lowest, so any role
+    /// satisfies it here. The error names the missing role, and is also logged, at a limited rate.
     pub(crate) fn require_role(&self, role: Role, keyspace: &str) -> Result<(), String> {
         if self.role_in(keyspace) >= Some(role) {
             return Ok(());

@@ -21,8 +21,8 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// which each connection checks that its certificate authority is still trusted.
 const REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A client's certificate chain, and the epoch of the credentials that verified it. The epoch changes when an authority
-/// is removed from the trusted ones.
+/// A client's certificate chain, and the *epoch* at which it was last verified. The epoch is a counter that rises when
+/// a certificate authority is removed from the trusted ones.
 pub(crate) struct VerifiedClient {
     pub(crate) chain: Chain,
     epoch: u64,
@@ -58,6 +58,7 @@ pub(crate) fn counts(for_callers: Option<&Store>) -> Vec<(&'static str, &'static
 /// Runs TLS handshakes on a separate thread, so that they do not delay requests or renewals.
 pub(crate) struct Handshakes {
     store: Arc<Store>,
+    /// The protocols that are offered through ALPN.
     protocols: &'static [&'static str],
     takes_tls12: bool,
     thread: Handle,

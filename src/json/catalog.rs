@@ -23,7 +23,7 @@ impl Catalog {
         self.with::<M>(name, true)
     }
 
-    /// Adds a built-in machine, which comes with Margay. Does nothing if the name is already taken.
+    /// Adds a built-in (ready-made) machine, which comes with Margay. Does nothing if the name is already taken.
     #[must_use]
     pub fn ready<M: Operations>(self, name: &'static str) -> Self {
         match self.0.iter().any(|entry| entry.name == name) {

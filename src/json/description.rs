@@ -22,7 +22,8 @@ pub struct Description {
     operations: Vec<Operation>,
     event: Type,
     options: Type,
-    /// Converts options that the given version of the machine encoded to the encoding of the newest version.
+    /// Takes a version of the machine and options in that version's encoding, and returns the options in the newest
+    /// encoding.
     newest_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
     definitions: Definitions,
 }
@@ -217,9 +218,12 @@ impl Description {
         self.encode_as(&operation.input, input)
     }
 
-    /// Returns the routing key of `input`, which selects the group that the operation is sent to. The machine's author
-    /// marks a text or bytes field as the key with `#[schemars(extend("x-routing-key" = true))]`. Returns `None` if the
+    /// Returns the routing key of `input`, which selects the group that the operation is sent to. Returns `None` if the
     /// input has no such key.
+    ///
+    /// The machine's author marks a text or bytes field as the key with `#[schemars(extend("x-routing-key" = true))]`.
+    /// With `{"unless": [FIELD, VALUE]}` instead of `true`, the marked field is the key except when `FIELD` equals
+    /// `VALUE`.
     #[must_use]
     pub fn routing_key(&self, operation: &Operation, input: &Value) -> Option<Vec<u8>> {
         let fields = self.resolve(operation.input())["properties"].as_object()?;

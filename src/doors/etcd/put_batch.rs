@@ -1,8 +1,9 @@
 //! Combines the small puts that a thread receives at the same time into one command, so that they share a log entry.
 //! Each put keeps its own caller, revision and outcome.
 //!
-//! A put must not take effect long after its caller has left. If any caller leaves, the whole command is therefore
-//! cancelled. If the cancellation succeeds, each of the other puts is sent as its own command.
+//! A put must not take effect long after its caller has left. So if the command is unanswered after `PUT_BATCH_GRACE`
+//! and any caller has left, the whole command is cancelled. If the cancellation succeeds, each of the other puts is
+//! sent as its own command.
 
 use super::credential::Credential;
 use super::failure::{Failure, GONE};
@@ -18,6 +19,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
+/// The output of a batch: a revision or a refusal for each put, or a refusal of the whole batch.
 type Revisions = std::result::Result<Vec<std::result::Result<u64, Refused>>, Refused>;
 
 /// Converts etcd's put request to the put of the state machine `kv`.
@@ -35,7 +37,8 @@ pub(super) async fn join_batch(
     request: &PutRequest,
     bytes: usize,
 ) -> BatchOutcome {
-    // Checking a user's right to a lease can take long, and the state machine cannot pause in the middle of a batch.
+    // A user's put with a lease is not batched. Checking the user's right to the lease can take long, and the state
+    // machine cannot pause in the middle of a batch.
     let is_quick = bytes <= BATCHED_PUT_BYTES_MAX
         && (request.lease == 0 || access.caller == Caller::Anonymous);
     let may_join = is_quick && !request.prev_kv && access.store.can_batch_puts();

@@ -38,8 +38,8 @@ pub(super) fn size_bytes(pair: &KeyValue) -> usize {
     size_of::<KeyValue>() + pair.key.len() + pair.value.len()
 }
 
-/// Converts a pair, and fetches the rest of its value if the page had only the beginning. `source` must already have
-/// seen the state that contains the pair.
+/// Converts a pair to etcd's `KeyValue`, and fetches the rest of its value if the page had only the beginning. `source`
+/// must already have seen the state that contains the pair.
 pub(super) async fn with_full_value(
     store: &Store,
     source: ReadSource<'_>,
@@ -162,14 +162,16 @@ pub(super) async fn range_stream(
 /// The state of a range that is being read page by page.
 struct Scan<'a> {
     store: &'a Store,
-    /// The caller for the next query. The first page checks the caller's right to the whole range, so later pages are
-    /// read as `Caller::Owner`.
+    /// The caller for the next query. The store checks the caller's right to the whole range with the first page. Later
+    /// pages are read as `Caller::Owner`, who has all rights.
     caller: Caller<'a>,
     /// Whether any replica may answer, instead of only the leader.
     is_leaderless: bool,
     request: &'a RangeRequest,
+    /// The state of the store to read. The first page fixes it for all later pages.
     at: At,
     level: QueryLevel,
+    /// The key at which the next page starts. It is empty for the first page.
     from: Vec<u8>,
     /// The revision of the store when the first page was read.
     revision: Option<u64>,
@@ -279,8 +281,8 @@ impl<'a> Scan<'a> {
         if page.revision > self.store.newest_read.load(Relaxed) {
             self.store.newest_read.fetch_max(page.revision, Relaxed);
         }
-        // A pair that points into the page keeps the whole page in memory, but the reservation covers only the pairs in
-        // the result. So pairs share the page's buffer only if all of it is used.
+        // A pair that points into the page's buffer keeps the whole page in memory, but the reservation covers only the
+        // pairs in the result. So copy the pairs if sorting or filtering may drop some, or if a value is incomplete.
         let is_shared = !self.is_sorted()
             && !self.is_filtered()
             && page

@@ -17,6 +17,7 @@ const BOUND_BYTES_MAX: usize = 2 << 10;
 pub(super) struct RemainingCounts(Mutex<VecDeque<RemainingCount>>);
 
 struct RemainingCount {
+    /// The keys were counted just before the change at this position of the history.
     state: Position,
     start: Vec<u8>,
     end: Vec<u8>,
@@ -28,7 +29,8 @@ impl RemainingCounts {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that `count` keys lay after `last` and before `end`, in the state just before the change at `state`.
+    /// Records that `count` keys lay after the key `last` and before `end`. `state` is the position in the store's
+    /// history before which they were counted.
     pub(super) fn note(&self, state: Position, last: &[u8], end: &[u8], count: u64) {
         if last.len() + end.len() <= BOUND_BYTES_MAX {
             let (start, end, mut all) = ([last, &[0]].concat(), end.to_vec(), self.all());

@@ -7,11 +7,14 @@ use super::protocol::messages::TxnRequest;
 use crate::roles::Principal;
 use margay_wire::admin::access::Role;
 
-/// Fails unless the principal has the role that `method` needs. A method that is not listed needs `write`, because a
-/// direct client of the cluster could do the same with that role.
+/// Fails unless the principal (the name in the caller's certificate) has the role that `method` needs.
+///
+/// `Role::Backup` is the lowest role, so requiring it admits a principal with any role. A method that is not listed
+/// needs `write`, because a direct client of the cluster could do the same with that role.
 pub(super) fn require_role(principal: &Principal, method: Method, keyspace: &str) -> Result<()> {
     let role = match method.name {
-        // A snapshot contains the password hashes, so the role `read` is not enough. It needs `backup` or `write`.
+        // A snapshot contains the password hashes, so the role `read` is not enough. It needs a grant of `backup`
+        // itself, or at least `write`.
         "Snapshot" if principal.has_backup_role() => Role::Backup,
         "Check" | "MemberList" | "Status" | "Alarm" | "Authenticate" | "AuthStatus" => Role::Backup,
         "Range" | "RangeStream" | "Txn" | "Watch" | "LeaseTimeToLive" | "LeaseLeases"

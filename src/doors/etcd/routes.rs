@@ -67,8 +67,8 @@ fn begin(
     )
 }
 
-/// Builds the response for a failed call. Clients compare error messages exactly, so the details of a lack of space go
-/// into a separate header.
+/// Builds the response for a failed call. If the call failed for lack of space, the header `margay-full` says what is
+/// full. The error message cannot say that, because clients compare it exactly.
 async fn refuse(state: &DoorState, dialect: Encoding, failure: &Failure) -> Response<Body> {
     state.metrics.note_failure(failure.code);
     let mut response = protocol::refusal(dialect, failure);

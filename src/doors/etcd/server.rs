@@ -211,8 +211,8 @@ async fn accept(
 /// The reason why the door closed a connection: a single word for the metric's label, and a text for the log.
 type Disconnect = (&'static str, String);
 
-/// Serves a connection, and returns why the door closed it. Returns `None` if the client closed it, or if the door is
-/// stopping.
+/// Serves a connection, and returns why the door closed it. Returns `None` for an ordinary end: the client has gone, a
+/// health probe in plain HTTP was answered, or the door is stopping.
 async fn serve_connection(
     builder: Builder<TokioExecutor>,
     (socket, port): (TcpStream, Port),

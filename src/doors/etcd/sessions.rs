@@ -101,7 +101,8 @@ impl StoreSession {
     }
 }
 
-/// Distinguishes a store from another store that has the same keyspace name.
+/// The cluster, the Raft group and the id that `kv` reports. Together they distinguish two stores that have had the
+/// same keyspace name.
 pub(super) type Identity = (ClusterId, GroupId, u64);
 
 /// The sessions of one thread.
@@ -113,7 +114,9 @@ pub(super) struct Sessions {
     /// Held while a large transaction is uploaded in pieces. The session `writes` can have only one upload at a time.
     pub(super) staging: Mutex<()>,
     pub(super) remaining_counts: RemainingCounts,
+    /// The puts that wait to be sent together as one command.
     pub(super) puts: PutBatch,
+    /// The cluster clients behind `writes` and `reads`, in that order.
     clients: [Client; 2],
 }
 
@@ -140,8 +143,8 @@ impl Sessions {
             .await?;
         Ok(Arc::new(Self {
             replica: replica.of([]),
-            // Cancel a write that times out. If it were applied later, it could overwrite a newer write of the same
-            // client.
+            // Try to cancel a write that times out. If it were applied later, it could overwrite a newer write of the
+            // same client.
             writes: writes.session.giving_up(),
             reads: reads.session,
             staging: Mutex::new(()),

@@ -31,7 +31,7 @@ pub struct Settings {
     /// The name of the keyspace to serve. It must run the state machine `kv`, and have one group.
     pub keyspace: String,
     /// The URLs of all doors for the member list, with this door first. If there are none, the door reports the address
-    /// at which the client has reached it.
+    /// at which the client has reached it. If `node` is set, the member list comes from the cluster instead.
     pub advertise: Vec<String>,
     /// The interval of progress notifications, which report the current revision to idle watchers that have asked for
     /// them.
@@ -60,10 +60,11 @@ pub struct Settings {
     pub takes_tls12: bool,
     /// Whether the common name in a client's certificate identifies an etcd user, as with etcd's `--client-cert-auth`.
     pub takes_common_names: bool,
-    /// How long an unused token stays valid, like etcd's `--auth-token-ttl`. `None` means five minutes.
+    /// How long an unused authentication token stays valid, like etcd's `--auth-token-ttl`. `None` means five minutes.
+    /// The setting has no effect until the keyspace runs version 4 of `kv`.
     pub token_ttl_seconds: Option<u32>,
-    /// Whether the calls for the status, the member list and the alarms need a logged-in user while users are enabled,
-    /// as in etcd 3.7.
+    /// Whether only a logged-in user may ask for the status, the member list and the alarms, as in etcd 3.7. This
+    /// applies only while etcd's authentication is enabled.
     pub requires_login: bool,
     /// Whether a snapshot may be read from any replica while the keyspace has no leader. Such a snapshot may lack
     /// acknowledged writes.

@@ -33,13 +33,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Store {
     pub(super) settings: Settings,
     pub(super) pool: MemoryPool,
+    /// Limits the concurrent queries for the second and later pages of ranges.
     pub(super) scans: Semaphore,
-    /// The highest revision of the store that a range has seen. A later range must not return an older state, even on
-    /// another thread.
+    /// The highest revision of the store that a range has seen, on any thread. A later range of the current state must
+    /// not return an older one, unless it is read without a leader.
     pub(super) newest_read: AtomicU64,
     /// The rights epoch that came with the latest watch events. The store raises the epoch when a user may have lost a
-    /// right. A recovery can lower it, so watchers use `rights_changes`, which counts its changes.
+    /// right.
     rights_epoch: AtomicU64,
+    /// The number of changes of `rights_epoch`. Watchers follow this count, because a recovery can lower the epoch.
     rights_changes: AtomicU64,
     pub(super) threads: Threads,
     sessions: watch::Sender<Arc<DoorSessions>>,
@@ -55,6 +57,7 @@ pub(super) struct Store {
     seen: AtomicU64,
     pub(super) passwords: Passwords,
     pub(super) used_tokens: UsedTokens,
+    /// The id under which the door appears as an etcd member.
     pub(super) member_id: u64,
     /// The etcd member list. It is `None` unless the door is run by a node.
     pub(super) members: Option<Arc<Members>>,
@@ -179,8 +182,8 @@ impl Store {
         self.members.as_ref()?.health_problem()
     }
 
-    /// Fails if the replica on the door's node, or a replica outside the member list, is unhealthy. This is the check
-    /// behind `etcdctl endpoint health`, which scripts use to decide whether they may stop another node.
+    /// Fails if the replica on the door's node is unhealthy, or a replica on a node that etcd's member list omits. This
+    /// is the check behind `etcdctl endpoint health`, which scripts use to decide whether they may stop another node.
     pub(super) fn require_health(&self) -> Result<()> {
         let trouble = self.members.as_ref().and_then(|it| it.any_trouble());
         trouble.map_or(Ok(()), |why| {
@@ -196,8 +199,8 @@ impl Store {
         }
     }
 
-    /// Returns how often the rights epoch has changed. After a change, a watcher gets no events until its right has
-    /// been checked again.
+    /// Returns how many times the rights epoch has changed. After a change, a watcher gets no events until its right
+    /// has been checked again.
     pub(super) fn rights_changes(&self) -> u64 {
         self.rights_changes.load(Relaxed)
     }
@@ -206,8 +209,8 @@ impl Store {
         self.takes_callers.load(Relaxed)
     }
 
-    /// Asks the store when a door must next report that it is serving, so that leases can expire on time. Returns
-    /// `None` unless version 4 of `kv` is in force.
+    /// Asks the store when a door must next report its *attendance*, which tells the store that a door is serving. The
+    /// store needs these reports to expire leases on time. Returns `None` unless version 4 of `kv` is in force.
     pub(super) async fn attendance(&self) -> std::result::Result<Option<Attended>, ClientError> {
         let attended = match self
             .renewals()

@@ -126,7 +126,7 @@ impl<'a> StoreAccess<'a> {
     }
 
     /// Fails if `--require-login` is set, users are enabled, and the caller is not a user. Without a leader, any
-    /// replica is asked, because operators need the calls behind this check most during an outage.
+    /// replica is asked, so that operators can still get the status and the member list during an outage.
     pub(super) async fn require_login(self) -> Result<()> {
         if self.store.settings.requires_login && self.store.takes_callers() {
             let sessions = self.store.sessions();

@@ -21,8 +21,8 @@ thread_local! {
 pub(super) type CallsByThread = Family<[(&'static str, usize); 1], Counter>;
 
 /// Returns the default number of threads for connections. That is half of the processors, because a node often runs on
-/// the same host. On a host with two processors the door uses both, because a call takes more time in the door than in
-/// the node.
+/// the same host, and at most `THREADS_DEFAULT_MAX`. A host with two or three processors still gets two threads,
+/// because a call takes more time in the door than in the node.
 pub(super) fn default_count() -> usize {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     (processors / 2).clamp(processors.min(2), THREADS_DEFAULT_MAX)
@@ -34,6 +34,7 @@ pub(super) fn own_number() -> usize {
 }
 
 pub(super) struct Threads {
+    /// The threads that serve connections.
     all: Vec<Thread>,
     /// The thread for watches. One change may have to be sent to thousands of watchers, which must not delay requests
     /// or lease renewals.

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 /// The pause between two reports to the store of which tokens were used.
 const REPORT_PAUSE: Duration = Duration::from_secs(4);
 
-/// The time that is added to a token's TTL, because the token's last use may not have been reported yet.
+/// The time that is added to a configured token TTL, because a token's last use may not have been reported yet.
 const UNREPORTED_SECONDS: u32 = 5;
 
 pub(super) fn hash(token: &[u8]) -> TokenHash {

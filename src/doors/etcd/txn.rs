@@ -197,8 +197,8 @@ async fn run_read_only(access: StoreAccess<'_>, transaction: Transaction<'_>) ->
     }
 }
 
-/// Adds to `reads` the keys whose values the caller may get to see, in either branch. The state machine checks the
-/// caller's right to read them.
+/// Adds to `reads` the key ranges that the response may reveal, in either branch of a transaction. The state machine
+/// checks the caller's right to read them.
 fn list_reads<'a>(operation: Operation<'a>, reads: &mut Vec<Keys<'a>>) -> Result<()> {
     match operation {
         Operation::Range(it) => reads.push(Keys::of_range(&it.key, &it.range_end)),
@@ -301,6 +301,7 @@ impl ResponseBuilder<'_> {
         })
     }
 
+    /// Returns the result of the next step: the number of changed keys, or for a condition 1 if it held and 0 if not.
     fn take_step(&mut self) -> u32 {
         self.taken += 1;
         self.committed
@@ -310,8 +311,10 @@ impl ResponseBuilder<'_> {
             .unwrap_or_default()
     }
 
-    /// Reads a range as it was at this point of the transaction, or at the request's revision. If the transaction has
-    /// changed something, a failure is replaced by one that does not imply that nothing was applied.
+    /// Reads a range as it was at this point of the transaction, or at the request's revision.
+    ///
+    /// If the transaction has made changes, the client must not mistake a failed read for a refused write. The failure
+    /// is then reported as a timeout, or says that the write was applied.
     async fn read(&mut self, request: &RangeRequest) -> Result<messages::RangeResponse> {
         let position = positive(request.revision).map_or(self.next, Position::after);
         let read = Box::pin(range_before(

@@ -31,7 +31,8 @@ pub(super) async fn commit(
     access: StoreAccess<'_>,
     transaction: &Transaction<'_>,
 ) -> Result<Committed> {
-    // Check the caller first. The state machine learns the caller only after the pieces have taken its memory.
+    // Check the caller first. Only the final command names the caller, and by then the pieces occupy memory in the
+    // state machine.
     access.authorize(Authorize::Any).await?;
     let sessions = access.store.sessions();
     let (_turn, session) = (sessions.staging.lock().await, &sessions.writes);

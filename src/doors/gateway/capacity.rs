@@ -4,8 +4,11 @@
 //!   3/8   large bodies, messages and responses, counted by their actual sizes
 //!   1/8   queries in flight, each counted as the largest possible output: half for POST, half for WebSockets
 //!   1/8   events that WebSocket clients have not read
-//!   rest  one query for each WebSocket, which needs no permit
 //! ```
+//!
+//! A query needs a *permit* for its part of the budget, except that each WebSocket may run one query without a permit.
+//! The number of WebSockets is limited so that the outputs of those queries fit into half of the budget. In the worst
+//! case, the total can therefore exceed the budget.
 
 use super::limits::{CONNECTIONS_MAX, OUTPUT_BYTES_MAX, SOCKETS_MAX, UNREAD_BYTES_MIN};
 use super::outcome::{Cause, Failure};
@@ -31,10 +34,13 @@ pub(super) struct Capacity {
     pub(super) worker: BodyWorker,
     pub(super) full_nodes: FullNodes,
     pub(super) pool: MemoryPool,
-    /// The permits for queries and queue `Take` commands by POST. A WebSocket also needs one to fetch the large items
-    /// of a `Take`. A permit is released before the response is sent, so a slow reader cannot hold one.
+    /// The permits for POSTs that are queries, or `Take` commands of the built-in queue. A WebSocket also needs one to
+    /// fetch the large items of a `Take`. A permit is released before the response is sent, so a slow reader cannot
+    /// hold one.
     pub(super) posted_queries: Semaphore,
+    /// The permits for the queries that WebSockets run in addition to their first.
     pub(super) socket_queries: Arc<Semaphore>,
+    /// Has one permit for each further WebSocket that may be opened.
     sockets: Arc<Semaphore>,
     sockets_max: usize,
     /// The number of event bytes that each WebSocket may leave unread.

@@ -21,7 +21,9 @@ pub(super) const HEADER: &str = "Idempotency-Key";
 /// The hash of an idempotency key, and a fingerprint of the request that carried the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Key {
+    /// The hash of the idempotency key, which names the session.
     name: u128,
+    /// The hash of the command's name and the request's body.
     fingerprint: u64,
 }
 

@@ -1,5 +1,5 @@
 //! Converts the JSON of a request to the encoded operation for the state machine. Parsed JSON is many times larger than
-//! either form, so it never outlives these functions.
+//! the JSON text or the encoded operation, so it never outlives these functions.
 
 use super::limits::CONTAINERS_MAX;
 use super::outcome::{Cause, Failure};
@@ -10,7 +10,9 @@ use serde_json::{Map, Value};
 /// A request that arrived as a WebSocket message.
 pub(super) struct SocketRequest {
     pub(super) kind: Kind,
+    /// The name of the operation.
     pub(super) name: String,
+    /// The encoded input.
     pub(super) bytes: Vec<u8>,
     pub(super) routing_key: Option<Vec<u8>>,
     pub(super) parameters: Parameters,

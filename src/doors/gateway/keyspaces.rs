@@ -21,8 +21,10 @@ pub(super) struct Keyspaces {
 
 /// A keyspace that the gateway can serve.
 pub(super) struct ServedKeyspace {
+    /// The name under which the nodes have registered the keyspace's state machine.
     pub(super) machine: String,
     pub(super) description: Arc<Description>,
+    /// Whether the keys are spread over several groups.
     pub(super) is_spread: bool,
     keyspace: Keyspace<AnyMachine>,
     refuses_wrong_groups: bool,
@@ -109,7 +111,7 @@ impl Keyspaces {
 }
 
 impl ServedKeyspace {
-    /// Chooses the group for a request, and returns the session that all POSTs share in that group. The URL's `key` or
+    /// Chooses the group for a request, and returns the gateway's shared session in that group. The URL's `key` or
     /// `group` takes precedence over `routing_key`, which comes from the input.
     pub(super) fn session(
         &self,

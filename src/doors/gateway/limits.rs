@@ -19,7 +19,7 @@ pub(super) const CONTAINERS_MAX: usize = 65_536;
 pub(super) const OUTPUT_BYTES_MAX: usize = 1 << 20;
 /// The number of event bytes that each WebSocket may leave unread, however many WebSockets are open.
 pub(super) const UNREAD_BYTES_MIN: usize = 256 << 10;
-/// How long `/openapi.json` is served from the cache, unless the keyspaces have changed.
+/// How long `/openapi.json` is served from the cache, unless the cluster map (which lists the keyspaces) has changed.
 pub(super) const DOCUMENT_AGE_MAX_NS: u64 = 2_000_000_000;
 
 /// How long a client may take to send a body, and how long it may leave a response unread.
@@ -28,8 +28,8 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A connection is closed if it does not send the complete headers of a request within this time.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The maximum number of client connections. A small memory budget or a low file descriptor limit reduces it. Further
-/// connections are closed.
+/// The maximum number of client connections. A small memory budget or a low file descriptor limit reduces it. At the
+/// limit, a new connection displaces an unused one, or else is closed.
 pub(super) const CONNECTIONS_MAX: usize = 4_096;
 
 /// The maximum number of WebSockets. A small memory budget reduces it. Further WebSockets get `unavailable`.
@@ -46,8 +46,8 @@ pub(super) const KEYED_POSTS_MAX: usize = 1_024;
 /// socket.
 pub(super) const UNANSWERED_MAX: usize = 256;
 
-/// The total size of unanswered requests at which the gateway stops reading from a WebSocket. Even with one more
-/// message, they fit into the session's queue of waiting commands.
+/// The total size of unanswered requests at which the gateway stops reading from a WebSocket. This size plus one more
+/// message must fit into the queue in which the cluster client holds a session's unsent commands.
 pub(super) const UNANSWERED_BYTES_MAX: usize = 4 << 20;
 
 /// How long the gateway keeps reading from a WebSocket that it has closed. Closing the socket with unread data would
@@ -55,7 +55,7 @@ pub(super) const UNANSWERED_BYTES_MAX: usize = 4 << 20;
 /// use this timeout too.
 pub(super) const LINGER: Duration = Duration::from_secs(1);
 
-/// The timeout of the gateway's sessions. A WebSocket client may rely on its locks for five seconds after a command, by
-/// its own clock. Five seconds are nine tenths of this timeout, rounded down. The margin keeps the guarantee while a
-/// time daemon slews a clock: see `margay_client::clock::reliable_until_ns`.
+/// The timeout of the gateway's sessions. It lets a WebSocket client rely on its locks for five seconds after a
+/// command, by the client's own clock. Only nine tenths of a timeout are reliable, because a time daemon may slew a
+/// clock: see `margay_client::clock::reliable_until_ns`.
 pub(super) const SESSION_TIMEOUT_MS: u32 = 5_600;

@@ -21,6 +21,7 @@ const RETRY: Duration = Duration::from_millis(50);
 pub(super) struct MeteredConnection {
     connection: TokioIo<Upgraded>,
     reservation: Reservation,
+    /// The size of the largest message so far.
     largest_bytes: usize,
     /// The number of bytes read since the last complete message.
     read_bytes: usize,

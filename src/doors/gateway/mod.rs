@@ -1,5 +1,6 @@
 //! The gateway: a proxy that serves state machines as JSON over HTTP and WebSockets, for programs in any language. It
-//! works for each machine that has a *description*, the schema from which JSON is converted to the machine's encoding.
+//! works for each machine that has a *description*, the schemas that guide the conversion between JSON and the
+//! machine's encoding.
 //!
 //! ```text
 //!   server ── routes ──┬── POST ──────────────────┬── request ── keyspaces ── one cluster client
@@ -7,8 +8,8 @@
 //!                      └── openapi                    outcome: applied, refused or unknown
 //! ```
 //!
-//! One thread does all the work, except for TLS handshakes and the conversion of large bodies and events. Several
-//! gateways can serve the same cluster.
+//! One thread serves all connections. Helper threads do the slow or blocking work, such as TLS handshakes and the
+//! conversion of large bodies and events. Several gateways can serve the same cluster.
 
 mod caller;
 mod capacity;

@@ -35,6 +35,7 @@ pub(super) struct Success {
     is_received: Option<bool>,
     /// Whether the output comes from an earlier POST with the same idempotency key.
     is_repeated: bool,
+    /// The consistency token. A later query that presents it sees at least this state.
     token: Option<Token>,
     warning: Option<String>,
     /// Covers the memory of `json`.
@@ -46,7 +47,8 @@ pub(super) struct Success {
 pub(super) struct Failure {
     pub(super) cause: Cause,
     mistake: Mistake,
-    /// Whether this is a refusal for lack of space, to which `name_full_nodes` must still add the full nodes.
+    /// Whether the cluster refused the request for lack of space. `name_full_nodes` then adds the names of the full
+    /// nodes to the message.
     lacks_space: bool,
 }
 
@@ -376,7 +378,8 @@ pub(super) fn status_code(outcome: &Outcome) -> StatusCode {
     StatusCode::from_u16(number).expect("the table has only such numbers")
 }
 
-/// Renders the outcome as a JSON object. `before` has JSON fields to put first, each followed by a comma.
+/// Renders the outcome as a JSON object. `before` is inserted at the start of the object, and must be empty or consist
+/// of JSON fields that each end with a comma.
 pub(super) fn text(before: &str, outcome: &Outcome) -> String {
     let success = match outcome {
         Ok(success) => success,

@@ -110,8 +110,8 @@ impl Paging {
         })
     }
 
-    /// Decodes the output of a `kv` query. Returns the page, the caller named in the query, and the length up to which
-    /// the query wants values complete.
+    /// Decodes the output of a `kv` query. Returns the page, the caller named in the query, and a length limit. Values
+    /// above that limit are left truncated, as the query requested.
     fn page_of<'a>(&'a self, output: &'a [u8]) -> Option<(AnyPage<'a>, Option<Caller<'a>>, u64)> {
         let (caller, changes) = match self.paged {
             PagedOperation::Take | PagedOperation::Range => (None, None),

@@ -9,7 +9,8 @@ use margay_json::Mistake;
 use margay_types::OperationId;
 use percent_encoding::percent_decode_str;
 
-/// The consistency levels of commands, by name. The first is the default.
+/// The consistency levels of commands, by name. The first is the default. Both wait until the command is applied.
+/// `linearizable` also waits until the sessions have received the command's events.
 pub(super) const COMMAND_LEVELS: [(&str, Until); 2] = [
     ("sequential", Until::Applied),
     ("linearizable", Until::Received),
@@ -25,11 +26,15 @@ pub(super) const QUERY_LEVELS: [(&str, QueryLevel); 4] = [
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Parameters {
+    /// A routing key, which selects one of the keyspace's Raft groups.
     pub(super) key: Option<Vec<u8>>,
+    /// The id of a Raft group, as an alternative to `key`.
     pub(super) group: Option<String>,
+    /// The name of the consistency level.
     pub(super) level: Option<String>,
+    /// The consistency token of an earlier answer.
     pub(super) token: Option<String>,
-    /// The key from the header `Idempotency-Key`. Only a command that is sent by POST can have one.
+    /// The value of the header `Idempotency-Key`, as a hash. Only a command that is sent by POST can have one.
     pub(super) idempotency: Option<Key>,
 }
 

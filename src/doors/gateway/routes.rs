@@ -55,6 +55,7 @@ pub(super) struct Routes {
     pub(super) metrics: Arc<Metrics>,
     /// The rule for accepted `Host` headers. It is set once the gateway knows its listening address.
     pub(super) hosts: OnceLock<HostRule>,
+    /// Sends the commands that have an `Idempotency-Key`.
     keyed: KeyedPosts,
     /// The cached `/openapi.json`, with the version of the cluster map and the time at which it was built.
     document: tokio::sync::Mutex<Option<(Index, u64, Bytes)>>,
@@ -182,8 +183,8 @@ impl Routes {
         let keyspaces = &self.keyspaces;
         match route {
             Route::Call(keyspace, kind, name) => {
-                // By POST, every command needs `write`. The commands that readers may send subscribe to events, which
-                // only a WebSocket can receive.
+                // By POST, every command needs `write`. Only a WebSocket accepts the commands that a machine allows for
+                // readers, such as a subscription to events.
                 let role = if kind == Kind::Query {
                     Role::Read
                 } else {
@@ -277,8 +278,8 @@ impl Routes {
         let session = served.session(parameters, key.as_deref())?;
         let warning = served.check_group(&session, key.as_deref())?;
         let pending = PendingCall::new(description, operation, &bytes, warning);
-        // A queue's `Take` waits for its permit before it is sent, so that the wait does not use up its lease. Only
-        // then does `admit` check whether earlier takes have exhausted the memory.
+        // `Take`, the command that leases items from a queue, waits for its permit before it is sent. Otherwise the
+        // wait would use up the lease. After the wait, `admit` checks whether earlier takes have exhausted the memory.
         let _permit = match pending.is_take() {
             true => Some(
                 self.capacity
@@ -291,8 +292,8 @@ impl Routes {
         let client = &self.keyspaces.client;
         let output = if kind == Kind::Query {
             if parameters.level(&QUERY_LEVELS)? < QueryLevel::BoundedLinearizable {
-                // The query runs outside any session. Without the token, it could see an older state than an earlier
-                // answer of this gateway.
+                // At these levels, the query runs outside any session. Give it the shared session's consistency token,
+                // so that it cannot see an older state than that session has seen.
                 Box::pin(async { client.at_least(&session.token().await?).await }).await?;
             }
             let _permit = self

@@ -43,8 +43,8 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 /// The number of timed pings that are sent within `silence_max`, the time for which a client may be silent.
 const PINGS: u32 = 4;
 
-/// An extra ping is sent with every this many messages. A client that works through a backlog would reach the timed
-/// pings only at its end, and would seem silent until then.
+/// An extra ping is sent after every `MESSAGES_PER_PING` messages. A timed ping queues behind all unread messages, so a
+/// client that is working through a long backlog would otherwise seem silent.
 const MESSAGES_PER_PING: u64 = 8;
 
 /// A timeout that is long enough to mean no deadline.
@@ -56,8 +56,8 @@ pub(super) struct Socket {
     keyspace: String,
     served: Arc<ServedKeyspace>,
     session: OwnSession<AnyMachine>,
-    /// The group's shared session. Unlike reads in `session`, its reads do not wait for this socket's commands or
-    /// events.
+    /// The session that the gateway shares among its requests to this Raft group. Its reads do not wait for this
+    /// socket's commands or events, as reads in `session` do.
     shared: Session<AnyMachine>,
     events: Events<Event>,
     _slot: Arc<OwnedSemaphorePermit>,
@@ -80,6 +80,7 @@ struct SocketLoop {
     /// far.
     sent: Reservation,
     is_flushed: bool,
+    /// The number of messages sent so far, without the extra pings.
     sent_count: u64,
     /// The time until which the client may rely on what its session holds, such as locks. It is `None` until the client
     /// sends a command that acquires something.

@@ -3,9 +3,10 @@
 //! The HTTP/2 library would read all available data before any call could consume its frames. So the connection yields
 //! to other tasks after a number of frames.
 //!
-//! The connection also pauses for a limited time while one of its streams has a long backlog of unprocessed requests.
-//! It never waits until that backlog is processed. That could deadlock, because the stream may need a window update
-//! that the client has sent after the requests.
+//! The connection also pauses while one of its watch streams has a long backlog of unprocessed requests. The stream
+//! *charges* the bytes that it adds to that backlog, and the pause is proportional to them. The connection does not
+//! wait until the backlog is processed. That could deadlock, because the stream may need a window update that the
+//! client has sent after the requests.
 
 use crate::etcd::limits::{BACKLOG_BYTE_TIME, FRAMES_PER_TURN};
 use std::pin::Pin;

@@ -36,6 +36,7 @@ impl Source {
 
 /// Splits the body of a request into messages.
 pub(in crate::etcd) struct RequestReader {
+    /// The remaining body, or `None` once the client has finished sending.
     body: Option<Source>,
     dialect: Encoding,
     limits: RequestLimits,
@@ -83,8 +84,8 @@ impl RequestReader {
         }
     }
 
-    /// Lowers the size limit for the messages of this stream. A stream's messages are decoded on the thread that reads
-    /// them, and not on the worker thread.
+    /// Limits the size of an incomplete message in the buffer. This bounds the cost of decoding, which `next` does on
+    /// the current thread.
     pub(in crate::etcd) const fn limit(&mut self, bytes_max: usize) {
         self.buffer_bytes_max = bytes_max;
     }
@@ -107,8 +108,8 @@ impl RequestReader {
             None => self.body = None,
             Some(data) => {
                 match self.reservation.grow(data.len()) {
-                    // Report `Unavailable`, because only after that code does a client resume the other watchers of its
-                    // stream.
+                    // Fail with the gRPC code `Unavailable`. Only that code makes a client resume the other watchers of
+                    // the stream.
                     Err(ReserveError::Exhausted) if is_stream => return Err(TOO_FAR_AHEAD),
                     grown => grown?,
                 }
@@ -118,7 +119,8 @@ impl RequestReader {
         Ok(())
     }
 
-    /// Discards the rest of a JSON body. A client that is still sending would otherwise miss the error response.
+    /// Discards the rest of a JSON body, up to the size limit. A client that is still sending would otherwise miss the
+    /// error response.
     async fn drain(&mut self) {
         let mut read_bytes = std::mem::take(&mut self.buffer).len();
         self.reservation.force(0);
@@ -276,7 +278,9 @@ fn parse<M: Message>(text: &[u8], limits: RequestLimits) -> Result<M> {
 /// Finds the end of a JSON object incrementally. Each byte is examined only once, however slowly the object arrives.
 #[derive(Default)]
 struct JsonScanner {
+    /// The number of bytes of the buffer that were examined.
     seen: usize,
+    /// The approximate number of values found so far.
     items: usize,
     depth: usize,
     is_in_string: bool,

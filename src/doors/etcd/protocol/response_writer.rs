@@ -1,8 +1,10 @@
 //! Writes the response messages and the final status of an etcd call, in gRPC or JSON.
 //!
 //! A client that stops reading must not hold on to the memory of a large message. Such a message is therefore copied to
-//! the connection in small pieces, so that the rest can be dropped at any time. In a JSON stream, a message must be
-//! handed over in one piece. Its memory is reclaimed by closing the connection.
+//! the connection in small pieces, so that the rest can be dropped at any time.
+//!
+//! A JSON stream is the exception, because it must hand each message to the connection in one piece. If its client
+//! stalls, the memory is reclaimed by closing the connection.
 
 use super::dialect::{Encoding, Message, PREFIX_BYTES};
 use super::messages::RangeResponse;
@@ -38,12 +40,13 @@ const INLINE_ENCODE_BYTES_MAX: usize = 1 << 20;
 /// frames, which no memory reservation covers.
 const QUEUED_BYTES_MAX: usize = 8 << 10;
 
-/// A message that is handed over in one piece gets one stall timeout for each multiple of this size.
+/// A large message of a JSON stream gets one `CONTENDED_STALL_TIMEOUT` for each block of this size.
 const WHOLE_PIECE_BYTES: usize = 4 << 20;
 
 /// The body of a response.
 #[derive(Default)]
 pub(in crate::etcd) struct Body {
+    /// The whole body, if it is not sent incrementally.
     data: Option<Bytes>,
     /// Whether the gRPC trailers of a successful call follow `data`.
     has_trailers: bool,
@@ -204,6 +207,7 @@ pub(in crate::etcd) struct ResponseWriter {
     pool: MemoryPool,
     /// Closes the connection when notified. It is `None` for a unary call.
     hang_up: Option<Arc<Notify>>,
+    /// Whether a large message is only partly sent.
     is_in_message: bool,
     /// Small messages that wait for [`Self::flush`].
     queued: Vec<u8>,
@@ -222,7 +226,8 @@ impl AsRef<[u8]> for TrackedBytes {
 }
 
 impl ResponseWriter {
-    /// Sends a message, and waits until the connection has taken it. The wait has no timeout if the message is small.
+    /// Sends a message, and waits until all of it is queued for the connection. In a JSON stream, also waits until the
+    /// connection has released a large message. The wait has no timeout if the message is small.
     pub(in crate::etcd) async fn send<M: Message>(&mut self, mut message: M) -> Result<()> {
         self.flush().await?;
         let (dialect, is_stream, bytes) =
@@ -343,8 +348,10 @@ impl ResponseWriter {
         .await
     }
 
-    /// Waits for `sent`, but fails if the client stalls. `pieces` multiplies the short timeout that applies while other
-    /// calls lack memory. A unary call also fails after `STALL_TIMEOUT`.
+    /// Waits for `sent`, but fails if the client stalls:
+    ///
+    /// * After `pieces` times `CONTENDED_STALL_TIMEOUT`, it fails as soon as another call lacks memory in the pool.
+    /// * A unary call also fails after `STALL_TIMEOUT`.
     async fn with_stall_timeout(
         &self,
         pieces: u32,

@@ -13,7 +13,9 @@ const OWN_BYTES_MAX: usize = 64 << 10;
 /// The counters of unread bytes for one connection and for all connections together.
 #[derive(Clone, Debug, Default)]
 pub(in crate::etcd) struct UnreadCounter {
+    /// The unread bytes of this connection.
     own: Arc<AtomicUsize>,
+    /// The unread bytes of all connections.
     all: Arc<AtomicUsize>,
 }
 

@@ -1,8 +1,11 @@
 //! Streams the store (the `kv` keyspace) to a client as an etcd snapshot, while writes continue.
 //!
 //! The file's layout depends on the size of every entry. To avoid keeping all values in memory or on disk, the proxy
-//! pins the store's history against compaction, and reads it twice. The first pass collects the key and the size of
-//! each version. The second pass fetches the values in the order of the file.
+//! reads the store's history twice. The first pass collects the key and the size of each version. The second pass
+//! fetches the values in the order of the file.
+//!
+//! Meanwhile the history is *pinned*, so that it stays readable after a compaction. A nearly full store ignores pins,
+//! and a compaction can then make the export fail. Without a leader, there is no pin: see the module `stale`.
 
 use super::schema::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
@@ -37,14 +40,15 @@ use tokio::time::timeout;
 /// A value up to this size is kept from the first pass, because a separate query for it would cost more.
 const KEPT_VALUE_BYTES_MAX: u32 = 64;
 
-/// The maximum number of values that are fetched concurrently. `BYTES_AT_ONCE` limits their total size.
+/// The maximum number of values that are fetched concurrently.
 const VALUES_AT_ONCE: usize = 256;
+/// A batch of concurrently fetched values ends when it reaches this size.
 const BYTES_AT_ONCE: usize = 4 << 20;
 
 /// The number of file bytes in one response message. Such a message is small enough to need no memory reservation.
 const BLOB_BYTES: usize = SMALL_BYTES_MAX - 1_024;
 
-/// The number of times that the users and roles are read before the snapshot fails because they keep changing.
+/// The maximum number of attempts to read the users and roles without a concurrent change.
 const ACCOUNT_ATTEMPTS: usize = 5;
 
 /// A version of a key.
@@ -54,6 +58,7 @@ struct KeyVersion {
     /// The range of [`Listing::heads`] that holds the encoded `KeyValue`. The value is left out if `missing_bytes` is
     /// not 0.
     head: std::ops::Range<usize>,
+    /// The length of the value if the second pass must fetch it, and otherwise 0.
     missing_bytes: u32,
 }
 
@@ -71,6 +76,7 @@ impl KeyVersion {
 #[derive(Default)]
 struct Listing {
     versions: Vec<KeyVersion>,
+    /// The encoded `KeyValue` of each version, back to back, without the long values.
     heads: Vec<u8>,
 }
 
@@ -113,6 +119,7 @@ pub(in crate::etcd) async fn send(
 struct Export<'a> {
     store: &'a Store,
     source: ReadSource<'a>,
+    /// The revision that the snapshot shows.
     revision: u64,
     /// The position of the first change in the store's remaining history.
     from: Position,
@@ -179,12 +186,12 @@ impl Export<'_> {
         file.finish().await
     }
 
-    /// Lists the keys as they were at the start of the history, and all later changes. If a key's lease has ended since
-    /// the snapshot's revision, adds that lease to `leases` with the minimum TTL.
+    /// Lists the keys as they were at the start of the history, and all later changes up to the snapshot's revision. If
+    /// a key's lease has ended since that revision, adds the lease to `leases` with the minimum TTL.
     async fn list(&mut self, leases: &mut BTreeMap<i64, u64>) -> Result<Listing> {
         let (owner, source) = (StoreAccess::as_owner(self.store), self.source);
         let (revision, from, mut listing) = (self.revision, self.from, Listing::default());
-        // The keys whose latest listed version has a lease that is missing from `leases`, each with that lease.
+        // The keys whose lease is missing from `leases`, each with that lease. Only a key's latest version counts.
         let mut unknown: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
         let mut add = |pair: &Pair<'_>, reservation: &mut Reservation| {
             match pair.lease == 0 || leases.contains_key(&pair.lease) {
@@ -355,7 +362,8 @@ impl Listing {
     }
 }
 
-/// Adds the compacted revision, and the empty buckets that etcd's tools expect. The tools write the members themselves.
+/// Adds the compacted revision, and the empty buckets (tables) that etcd's tools expect. The tools fill in the list of
+/// members themselves.
 fn add_meta(buckets: &mut Buckets, revision: u64, from: Position) {
     let compacted = key_of(Position::new(from.revision.min(revision), 0), false);
     let compactions = COMPACTIONS.into_iter().filter(|_| from.revision > 0);
@@ -376,6 +384,7 @@ struct FileSender<'a> {
     header: Option<ResponseHeader>,
     hash: Context,
     buffer: Vec<u8>,
+    /// The number of file bytes that remain to be sent, without the hash.
     left_bytes: usize,
 }
 

@@ -26,16 +26,20 @@ const CORRUPT: i32 = 2;
 /// The highest revision that can be imported. Restores continue above the old revision, so enough numbers must remain.
 const REVISION_MAX: u64 = 1 << 62;
 
-/// If the data takes more than half of the default size limit, the keyspace's limit is twice the data's size, rounded
-/// up to a multiple of this.
+/// The keyspace's size limit is twice the size of the data, rounded up to a multiple of this. It is at least the
+/// default limit.
 const LIMIT_STEP_BYTES: u64 = 1 << 30;
 
 /// An opened etcd snapshot, or the file `db` of an etcd member. If the file has a hash, the hash has been verified.
 pub struct SnapshotFile<F> {
     reader: Reader<F>,
+    /// The record that locates each bucket (bbolt's table of keys and values), by the bucket's name.
     buckets: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The entries of the bucket `meta`.
     meta: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The SHA-256 that was computed over the file's pages.
     hash: [u8; HASH_BYTES],
+    /// Whether the file ends with a hash of its own.
     has_hash: bool,
 }
 
@@ -335,8 +339,10 @@ fn add_change(import: &mut Import, revision_key: &[u8], stored: &KeyValue) -> Re
     })
 }
 
-/// Imports a role. Older versions of etcd accept several permissions for the same range, which are merged here. They
-/// also accept permissions that allow nothing, such as those with an empty start key, which are skipped.
+/// Imports a role. Older versions of etcd accept two kinds of permissions that need special treatment:
+///
+/// * Several permissions for the same range are merged into one.
+/// * A permission that allows nothing, for example because its start key is empty, is skipped.
 pub(super) fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
     let unfit =
         |why| SnapshotError::Unfit(format!("the role {:?} cannot be taken: {why}", role.name));

@@ -59,9 +59,12 @@ pub struct AppliedIndex {
 pub struct MemberLog {
     /// The number of writes that etcd may have acknowledged, and that `db` lacks.
     pub missing_writes: usize,
-    /// The number of committed writes that an etcd 3.4 member may not have applied to `db`. If the member stopped
-    /// cleanly, they changed no key and nothing is lost. They can be missing if the member was killed, and the
-    /// temporary log file that would reveal the kill was removed.
+    /// The number of committed writes that `db` may or may not lack. It is 0 unless the member ran etcd 3.4, which does
+    /// not record exactly what it has applied.
+    ///
+    /// If the member stopped cleanly, these writes changed no key, and nothing is lost. A killed member leaves a
+    /// temporary log file, and its writes then count as `missing_writes`. So doubtful writes are lost only if the
+    /// member was killed and that file was removed.
     pub doubtful_writes: usize,
     /// Whether clients have used API version 2.
     pub has_v2_keys: bool,

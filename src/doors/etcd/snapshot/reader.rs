@@ -72,6 +72,7 @@ struct Meta {
 pub(super) struct Reader<F> {
     file: F,
     meta: Meta,
+    /// Whether each page has been read, by page number.
     is_read: Vec<bool>,
 }
 

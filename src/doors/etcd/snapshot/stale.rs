@@ -40,8 +40,8 @@ pub(super) async fn begin(
     Ok((revision, from))
 }
 
-/// Returns `None` if the user has no password, and fails otherwise. Only a command can read a password hash, so that
-/// clients with mere read access cannot get it, and commands need a leader.
+/// Returns `None` if the user has no password, and fails otherwise. `kv` reveals a password hash only through a
+/// command, to hide it from clients that may only read. Without a leader, no command can run.
 pub(super) async fn password_of(replica: ReadSource<'_>, user: &str) -> Result<Option<Vec<u8>>> {
     let why = "passwords cannot be read without a leader: first run `margay recover`, or save a stopped node with \
                `margay backup create --data`";

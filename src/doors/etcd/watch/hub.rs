@@ -34,23 +34,26 @@ const POLL: Duration = Duration::from_millis(5);
 /// The pause before a failed operation is retried.
 pub(in crate::etcd) const RETRY: Duration = Duration::from_millis(100);
 
-/// How many bytes of each value the hub requests while most long values belong to watched keys, as with Kubernetes.
-/// Fetching the rest of such a value separately would cost two more round trips.
+/// How many bytes of each value the hub requests if most long values belong to watched keys, as with Kubernetes.
+/// Otherwise it requests only `VALUE_HEAD_BYTES`. Fetching the rest of a value separately costs two more round trips.
 const WATCHED_HEAD_BYTES: u32 = 32 << 10;
 
-/// The hub skips a revision that is larger than this plus `PULL_BYTES_BY_WATCHER` for each watcher. It is then cheaper
-/// for each watcher to read its own part of the revision. Watchers of other keys also need not wait until a huge
-/// deletion has been read.
+/// The hub skips a revision that is larger than this plus `PULL_BYTES_BY_WATCHER` for each watcher, or larger than the
+/// memory budget allows. It is then cheaper for each watcher to read its own part of the revision. Watchers of other
+/// keys also need not wait until a huge deletion has been read.
 const PULL_BYTES_MIN: usize = 8 << 20;
 const PULL_BYTES_BY_WATCHER: usize = 16 << 10;
 
 pub(in crate::etcd) struct Hub {
     /// The memory for the events that streams are sending to their clients.
     pub(in crate::etcd) pool: MemoryPool,
+    /// Limits how many lagging watchers catch up at once.
     pub(super) catch_ups: Semaphore,
+    /// The memory budget's limit for one read of changes by the hub.
     pull_bytes_max: usize,
     ring: Mutex<Ring>,
     history_cache: Mutex<HistoryCache>,
+    /// Lets concurrent streams share one read of the store's status.
     situation_reads: SharedRead<Situation>,
     watcher_added: Notify,
     head_moved: Notify,
@@ -241,7 +244,8 @@ impl Hub {
             )
             .await;
             let mut ring = self.ring();
-            // Adding the first watcher has moved the head meanwhile, so the result does not fit.
+            // The first watcher was added during the read, which moved the head. The result no longer continues the
+            // ring.
             if ring.head() != head {
                 continue;
             }

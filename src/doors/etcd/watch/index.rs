@@ -1,7 +1,7 @@
 //! Finds the watchers of a key without checking all watchers.
 //!
-//! Each watcher is indexed by its *anchor*, a prefix that all keys in its range share. A lookup then tries only the
-//! prefixes of the key, and only those whose length some anchor has.
+//! Each watcher is indexed by its *anchor*, a prefix that all keys in its range share. To look up a key, the index goes
+//! through the anchor lengths that are in use, and tries the key's prefix of each length.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

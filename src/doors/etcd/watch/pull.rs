@@ -15,7 +15,8 @@ use margay_resources::kv::{Change, ChangePage, Changes, Follow, Kv, Pair, Refuse
 use margay_types::Index;
 
 /// How many bytes of each value are requested by default when changes are read for all watchers. The rest is fetched
-/// only if the key is watched. Otherwise the proxy could not keep up with writers of long values.
+/// only if the key is watched. If it fetched every value completely, the proxy could not keep up with writers of long
+/// values.
 pub(super) const VALUE_HEAD_BYTES: u32 = 512;
 
 /// A pull stops before a further revision would make its result larger than this. gRPC clients accept messages of up to
@@ -39,8 +40,10 @@ pub(super) enum PullResult {
     Compacted(u64),
 }
 
-/// A page of changes. `Followed` needs version 3 of `kv`. It adds the rights epoch, which changes when a user may have
-/// lost a right, and defines previous values as etcd does.
+/// A page of changes. `Followed` needs version 3 of `kv`, and differs from `Plain` in two ways:
+///
+/// * It has the *rights epoch*, a number that changes when a user may have lost a right.
+/// * As in etcd, a previous value is the key's value before the whole revision.
 enum ChangesAnswer<'a> {
     Plain(QueryAnswer<Changes<'a>>),
     Followed(QueryAnswer<Follow<'a>>),

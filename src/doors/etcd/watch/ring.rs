@@ -16,7 +16,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// After one search for a watcher's events has examined this many events, it stops at the end of the current revision.
+/// A search for a watcher's events stops at the next revision boundary once it has examined this many events.
 const SCANNED_MAX: usize = 8_192;
 
 /// The maximum number of pending events whose positions are recorded for a watcher. A watcher with more must search the
@@ -26,9 +26,10 @@ const NOTED_MAX: usize = 8;
 
 pub(super) struct Watcher {
     pub(super) request: WatchCreateRequest,
+    /// The first revision whose events the watcher wants.
     pub(super) start: u64,
     /// The store's compacted revision when the watcher was created. Events of that revision are sent without previous
-    /// values, from which Kubernetes concludes that its watch started too late.
+    /// values. Their absence tells Kubernetes that its watch started too late.
     pub(super) compacted: u64,
 }
 
@@ -94,12 +95,15 @@ pub(super) struct Ring {
     first: u64,
     head: u64,
     streams: BTreeMap<u64, Stream>,
+    /// The number of streams opened so far, which is also the number of the newest stream.
     opened: u64,
+    /// All watchers, indexed by their keys.
     all: Index,
     /// The watchers against which new events are matched. Unlike `all`, it omits a watcher that has too many pending
     /// events to record, so that the rest of a large revision costs nothing for that watcher.
     index: Index,
     watcher_count: usize,
+    /// The total size of the keys and range ends of all watchers.
     watched_bytes: usize,
     /// A limit from the memory budget. If it is lower, it replaces both `RING_BYTES_MAX` and `WATCHED_BYTES_MAX`.
     bytes_max: Option<usize>,

@@ -1,12 +1,13 @@
 //! Lets concurrent callers share one read. A caller only gets the result of a read that started after the caller
-//! arrived, so the result is as fresh as that of its own read would be.
+//! arrived, so sharing never makes a result stale.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::sync::Mutex;
 
 pub(super) struct SharedRead<T> {
+    /// The number of reads that were started.
     sent: AtomicU64,
-    /// The latest result, and the number of reads that were started before the read that produced it.
+    /// The latest result, and the sequence number of the read that produced it. Reads are numbered from 0.
     last: Mutex<Option<(T, u64)>>,
 }
 

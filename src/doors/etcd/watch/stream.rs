@@ -78,14 +78,18 @@ struct Stream<'a> {
     writer: &'a mut ResponseWriter,
     /// Whether the client may send more requests. The watchers continue after the client has finished sending.
     is_open: bool,
+    /// The number that identifies this stream in the ring.
     number: u64,
+    /// The first id to try for a watcher whose client has chosen none.
     next_id: i64,
+    /// The id of the watcher that was served last. Watchers are served round-robin.
     last_served: i64,
     /// The newest revision that this stream knows the store to have. Periodic progress notifications wait until the
     /// ring has reached it.
     revision: u64,
-    /// The revisions that the ring must reach before the oldest and the newest unanswered progress request are
-    /// answered. Both are kept, so that a new request does not delay the response to an old one.
+    /// The store's revision at the time of each unanswered progress request. A request is answered when the ring
+    /// reaches its revision. Only the oldest and the newest request are kept. Keeping the oldest prevents new requests
+    /// from delaying the response forever.
     progress_wanted: VecDeque<u64>,
     /// The watchers that have received events since the last periodic progress notification.
     busy: BTreeSet<i64>,

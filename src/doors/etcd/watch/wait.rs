@@ -22,8 +22,9 @@ impl Drop for StreamGuard<'_> {
     }
 }
 
-/// Waits until one of the `ranges` changes after the revision `after`. Returns a revision greater than `after`, before
-/// which that range was unchanged. May return without a change if the history cannot be read.
+/// Waits until one of the `ranges` changes after the revision `after`. Returns the revision of that range's first such
+/// change. If the history cannot be read, returns the first revision that could not be checked, even if nothing has
+/// changed.
 pub(in crate::etcd) async fn next_change(
     store: &Store,
     hub: &Hub,

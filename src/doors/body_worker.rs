@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub(crate) struct BodyWorker {
     thread: Handle,
+    /// Dropping this sender ends the thread.
     _running: oneshot::Sender<()>,
 }
 

@@ -3,10 +3,11 @@
 
 use rustix::process::{Resource, getrlimit};
 
-/// The memory that is assumed for each connection or call. Its small buffers can take this much without a reservation
-/// in a memory pool.
+/// The memory that is budgeted for each connection or call. It covers the small buffers, which are not counted in any
+/// memory pool.
 const CALL_BYTES: usize = 128 << 10;
-/// The file descriptor limit divided by this number is set aside for connections to the cluster and for files.
+/// The file descriptor limit divided by this number is reserved for connections to the cluster and for files. The
+/// result is clamped to `SPARE_FDS_MIN..=SPARE_FDS_MAX`.
 const SPARE_FDS_DIVISOR: u64 = 8;
 const SPARE_FDS_MIN: u64 = 32;
 const SPARE_FDS_MAX: u64 = 1_024;

@@ -162,8 +162,8 @@ fn node_row(node: &NodeOverview) -> Vec<String> {
     ]
 }
 
-/// Formats the percentage of requests that arrived at the wrong shard and were forwarded. Only clients that do not use
-/// the cluster map should cause such requests.
+/// Formats the percentage of requests that arrived at the wrong shard (thread) of the node and were forwarded. Only
+/// clients that do not use the cluster map should cause such requests.
 fn forwarded_share(node: &NodeOverview) -> String {
     let percent = (node.hopped_requests * 100).checked_div(node.requests);
     format!("{} %", percent.unwrap_or(0))

@@ -1,8 +1,8 @@
 //! Reports to the store (the `kv` keyspace) that a door (the etcd proxy) is serving clients.
 //!
 //! While no door serves, clients cannot renew their leases. The store therefore gives a lease up to one more TTL after
-//! such an outage. To let leases expire on time otherwise, a door polls the store, and sends an `Attend` command
-//! whenever a lease is about to expire.
+//! such an outage. The store assumes an outage unless a door has recently sent an `Attend` command. So that leases
+//! still expire on time, each door polls the store, and sends `Attend` whenever a lease is about to expire.
 //!
 //! *Log time* is the store's replicated clock. *Local time* is the clock of this process.
 
@@ -14,8 +14,7 @@ use margay_resources::kv::Attend;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The pause between two polls. It is a third of the time without `Attend` after which the store assumes that no door
-/// serves.
+/// The pause between two polls. The store assumes an outage after three times this long without an `Attend`.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The pause between two polls if the cluster denies access, as it does if the door may only read. It is long because
@@ -31,12 +30,12 @@ const OUTAGE_NS: u64 = 1_250_000_000;
 /// A period in which this door has served without interruption.
 #[derive(Clone, Copy, Debug)]
 struct ServingPeriod {
-    /// The log time since which there was always a serving door. It includes the doors that were serving when this door
-    /// started.
+    /// The log time since which some door has always been serving. It may be earlier than the start of this door.
     since_ns: u64,
-    /// The log time of this door's last `Attend`. `sent_ns` is the local time just before that command was sent. Log
-    /// time never runs faster than local time, so the two give an upper bound for the current log time.
+    /// The log time of this door's last `Attend`. Log time can stand still, but does not run faster than local time. So
+    /// adding the local time since `sent_ns` gives an upper bound for the current log time.
     logged_ns: u64,
+    /// The local time just before the last `Attend` was sent.
     sent_ns: u64,
     /// The local time of the store's last answer to a poll.
     answered_ns: u64,

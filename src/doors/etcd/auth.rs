@@ -51,8 +51,8 @@ pub(super) async fn authenticate(
     access: StoreAccess<'_>,
     request: &PasswordRequest,
 ) -> Result<AuthenticateResponse> {
-    // A store before version 3 of `kv` has no users. After the error "authentication is not enabled", clients that were
-    // given a password continue without it.
+    // Before version 3 of the state machine `kv`, a store has no users. Answer "authentication is not enabled", because
+    // clients then continue without their password.
     access.require_version_3().await.map_err(|it| {
         if it == NOT_FINALIZED {
             NO_AUTHENTICATION

@@ -50,8 +50,7 @@ pub(super) enum StreamKind {
 /// A call whose request headers have arrived.
 pub(super) struct Call {
     door_state: Arc<DoorState>,
-    /// The connection of the call. If the call carries a token, the token replaces the credential from the client's
-    /// certificate.
+    /// A copy of the connection's state. If the call carries a token, the token replaces the credential in this copy.
     connection: Connection,
     dialect: Encoding,
     reader: RequestReader,
@@ -184,9 +183,9 @@ impl Call {
         self.unary(method, serve).await
     }
 
-    /// Runs a `Lock` or `Campaign` call. The call may wait for a long time, so it counts against the limit on watch
-    /// streams. It runs in a task that outlives the call, so that the candidate's key is removed if the client
-    /// disconnects.
+    /// Runs a `Lock` or `Campaign` call, which puts a candidate's key into the store and waits until that candidate
+    /// leads. The wait may be long, so the call counts against the limit on watch streams. It runs in a task that
+    /// outlives the call, so that the key can be removed if the client disconnects.
     pub(super) async fn campaign<A: Message + From<CampaignResponse>>(
         self,
         method: Method,

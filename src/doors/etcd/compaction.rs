@@ -14,6 +14,7 @@ use tokio::time::sleep;
 /// The number of times that the current revision is sampled during one retention period.
 const SAMPLES: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The pause between two compactions if the retention is a number of revisions.
 const REVISIONS_PAUSE: Duration = Duration::from_mins(5);
 
 /// Compacts the history according to the configured retention, if there is one. Never returns.

@@ -18,21 +18,29 @@ use tokio::sync::{Mutex, Notify, Semaphore, mpsc, watch};
 /// The state that all calls of a door share.
 pub(super) struct DoorState {
     pub(super) store: Store,
+    /// The state that all watchers share.
     pub(super) hub: Hub,
+    /// The queue of lease renewals that wait for the next batch.
     pub(super) renewals: mpsc::Sender<Renewal>,
     pub(super) metrics: Metrics,
     pub(super) worker: BodyWorker,
+    /// Limits the number of client connections.
     pub(super) slots: Arc<ConnectionSlots>,
+    /// Counts the response bytes that clients have not read yet.
     pub(super) unread: UnreadCounter,
-    /// The memory for requests that are queued in watch streams. Lease renewals have a separate pool, `lease_backlogs`,
-    /// so that other requests cannot starve them.
+    /// The memory for requests that are queued in watch streams.
     pub(super) watch_backlogs: MemoryPool,
+    /// The memory for queued lease renewals. It is a separate pool, so that watch requests cannot starve renewals.
     pub(super) lease_backlogs: MemoryPool,
+    /// The number of permits of each of the three semaphores below.
     calls_max: usize,
     /// Becomes true when the door stops.
     pub(super) stopping: watch::Sender<bool>,
+    /// The permits for unary calls, and for streams of ranges and snapshots.
     pub(super) requests: Arc<Semaphore>,
+    /// The permits for calls that wait for changes, such as watches and locks.
     pub(super) watch_streams: Arc<Semaphore>,
+    /// The permits for keep-alive streams.
     pub(super) lease_streams: Arc<Semaphore>,
 }
 

@@ -131,11 +131,13 @@ impl Candidate {
         })
     }
 
-    /// Deletes the key, unless another call with the same lease may have been reported as the leader.
+    /// Deletes the key, unless another call may have been told that it is the leader.
     ///
-    /// Such calls share the key. A later call has put the key again, so the key is deleted only if it is unmodified. If
-    /// an earlier call created the key, it is deleted only while another key is ahead, because the earlier call cannot
-    /// have been the leader then.
+    /// Calls with the same name and lease share one key, so there are two conditions:
+    ///
+    /// * The key must be unmodified since this call put it. Otherwise, a later call has put it again.
+    /// * If an earlier call created the key, another key must still be ahead. That proves that the earlier call has
+    ///   never been the leader.
     async fn leave(&self, access: StoreAccess<'_>) -> Result<()> {
         let ahead = match self.is_new {
             true => None,
@@ -157,6 +159,7 @@ impl Candidate {
 /// A candidate's position in the queue at some revision.
 struct QueuePosition {
     revision: u64,
+    /// The revision at which the candidate's key was created.
     created: i64,
     /// The key directly ahead in the queue, or `None` if the candidate is the leader.
     ahead: Option<KeyValue>,

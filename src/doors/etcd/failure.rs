@@ -170,7 +170,7 @@ impl From<Denial> for Failure {
 
 impl From<ClientError> for Failure {
     /// Converts an error of the cluster client. If the command may have been applied, the result must be
-    /// `request timed out`, because the other errors imply that it was not.
+    /// `request timed out`, because the other errors tell the caller that nothing was applied.
     fn from(error: ClientError) -> Self {
         if error.conclusion() == Conclusion::Unknown {
             TIMED_OUT

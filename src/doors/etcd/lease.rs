@@ -138,6 +138,8 @@ pub(super) async fn grant(
 ) -> Result<LeaseResponse> {
     let mut grant = Grant::new(u64::try_from(request.ttl).unwrap_or(0));
     grant.id = request.id;
+    // From version 4 of `kv` on, a lease can be granted with a grace period: its expiry is postponed while no etcd
+    // proxy is serving.
     let lease = match access.store.has_version_4().await? {
         true => {
             let sessions = access.store.sessions();
@@ -176,6 +178,7 @@ pub(super) async fn time_to_live(
     while let Some(from) = &next {
         let page = attached(access, Attached(request.id, from)).await?;
         reservation.grow(page.iter().map(|key| size_of::<Bytes>() + key.len()).sum())?;
+        // Appending a zero byte gives the smallest key after `last`.
         next = page.last().map(|last| [last, [0].as_slice()].concat());
         keys.extend(page);
     }
@@ -188,6 +191,8 @@ pub(super) async fn time_to_live(
     })
 }
 
+/// Reads one page of the keys that are attached to a lease. From version 3 of `kv` on (`takes_callers`), the query
+/// names its caller.
 async fn attached(access: StoreAccess<'_>, query: Attached<'_>) -> Result<Vec<Bytes>> {
     let (sessions, level) = (access.store.sessions(), QueryLevel::Linearizable);
     let copy = |keys: Vec<&[u8]>| keys.into_iter().map(Bytes::copy_from_slice).collect();
@@ -223,8 +228,8 @@ pub(super) async fn leases(
     Ok(LeaseLeasesResponse { header, leases })
 }
 
-/// Returns the id and the TTL of each lease, in ascending order of ids. The TTL is 0 if the store's version is too old
-/// to report it.
+/// Returns the id and the TTL of each lease, in ascending order of ids. Before version 3 of `kv`, where `takes_callers`
+/// is false, the query returns only ids, and each TTL is reported as 0.
 pub(super) async fn all(
     access: StoreAccess<'_>,
     source: ReadSource<'_>,
@@ -273,6 +278,8 @@ pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) 
     }
 }
 
+/// Renews the leases of `batch` in one command. Returns the store's revision, and the TTL or the refusal for each
+/// lease.
 async fn renew_all(
     store: &Store,
     batch: &[Renewal],

@@ -51,8 +51,9 @@ pub(super) const WINDOW_BYTES: u32 = 1 << 20;
 
 /// The size up to which the backlog of a watch stream may grow without backpressure.
 pub(super) const BACKLOG_UNPACED_BYTES: usize = 4 << 20;
-/// How long a connection stops reading for each byte that a backlog receives beyond `BACKLOG_UNPACED_BYTES`. The pause
-/// affects all streams of the connection. It delays a frame by at most the time for `WINDOW_BYTES`, which is a second.
+/// The backpressure for a long watch backlog. For each byte that arrives beyond `BACKLOG_UNPACED_BYTES`, the connection
+/// stops reading for this long, which affects all its streams. A full `WINDOW_BYTES` thus delays a frame by about a
+/// second.
 pub(super) const BACKLOG_BYTE_TIME: Duration = Duration::from_micros(1);
 /// The maximum backlog of a watch or keep-alive stream. A stream that exceeds it is ended, and its client opens
 /// another.
@@ -63,8 +64,8 @@ pub(super) const BACKLOG_DIVISOR: usize = 64;
 /// A connection yields after reading this many data frames that do not end their stream, so that its calls can consume
 /// them.
 pub(super) const FRAMES_PER_TURN: usize = 256;
-/// The maximum size of one read from an HTTP/2 connection. The frames of one read plus `FRAMES_PER_TURN` stay below the
-/// 2,000 unread frames at which the HTTP/2 library closes a connection.
+/// The maximum size of one read from an HTTP/2 connection. The HTTP/2 library closes a connection at 2,000 unread
+/// frames. The frames of one read plus `FRAMES_PER_TURN` must stay below that number.
 pub(super) const READ_BYTES_MAX: usize = 17 << 10;
 
 /// The approximate memory of one decoded JSON value, comparison or operation.
@@ -83,18 +84,22 @@ pub(super) const WATCH_POOL_DIVISOR: usize = 4;
 pub(super) const UNREAD_DIVISOR: usize = 16;
 /// The budget divided by this limits the events that the door fetches at once on behalf of all watchers.
 pub(super) const PULL_DIVISOR: usize = 8;
-/// The budget divided by this limits the buffer of recent events, and separately the total size of the watched keys.
+/// The budget divided by this limits two things separately: the buffer of recent events, and the total size of the
+/// watched keys.
 pub(super) const RING_DIVISOR: usize = 16;
 /// The number of copies of an event that are in memory at once: one as fetched, and one encoded for the client.
 pub(super) const EVENT_COPIES: usize = 2;
 
 /// How long a client may take to send a request, or to accept the next piece of a large unary response. After that, the
-/// call is ended. On a watch or keep-alive stream, this timeout limits neither the pauses between requests nor the time
-/// for reading a response.
+/// call is ended. A watch or keep-alive stream may pause for longer, both between requests and while it reads a
+/// response.
+///
+/// This is also the interval and the timeout of HTTP/2 pings, and the time allowed for other steps that wait for the
+/// client, such as sending the end of a stream.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A shorter stall timeout that applies while another client lacks memory that the stalled client holds. It covers each
-/// piece of a large message, also in a streaming call, and a backlog that does not move.
+/// The stall timeout while a stalled client holds memory that another client needs. It applies to each piece of a large
+/// message, even in a streaming call. It also applies to a backlog that is not being consumed.
 pub(super) const CONTENDED_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection that has no call for this long is closed, unless it uses HTTP/2.
@@ -119,7 +124,8 @@ pub(super) const LARGE_WRITE_BUFFERS_MAX: usize = 16;
 
 /// The maximum size of a put that is batched with other puts. A larger put is sent as its own command.
 pub(super) const BATCHED_PUT_BYTES_MAX: usize = 4 << 10;
-/// The minimum time before a command with batched puts is cancelled. The command is nearly always answered by then.
+/// The minimum time before a command with batched puts is cancelled because one of its callers has left. The command is
+/// nearly always answered by then. This is also how long a batch waits for its session to open.
 pub(super) const PUT_BATCH_GRACE: Duration = Duration::from_millis(50);
 
 /// The maximum number of lease renewal commands in flight. Several are needed because all leases are due at once after
@@ -129,8 +135,12 @@ pub(super) const RENEWAL_COMMANDS_MAX: usize = 8;
 /// The maximum number of streams on one HTTP/2 connection. At the limit, the client waits before it opens another.
 pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;
 
-/// The maximum number of calls in progress. It applies separately to unary requests, to calls that wait for changes,
-/// and to keep-alive streams. A small budget reduces it. Further calls get `too many requests`.
+/// The maximum number of calls in progress. A small budget reduces it. Further calls get `too many requests`. The limit
+/// applies separately to each of these kinds:
+///
+/// * unary requests, together with streams of ranges and snapshots;
+/// * calls that wait for changes, such as watches and locks;
+/// * keep-alive streams.
 pub(super) const CALLS_MAX: usize = 16_384;
 
 /// The maximum number of watchers of a door. A further watcher is reported as created and cancelled in the same
@@ -152,7 +162,8 @@ pub(super) const SCANS_MAX: usize = 4;
 /// down the watchers that are up to date.
 pub(super) const CATCH_UPS_MAX: usize = 2;
 
-/// If the store has not answered for this long, the door treats it as having no leader.
+/// If the store has not answered for this long, the door treats it as having no leader. This is also the timeout of an
+/// `Attend` command, and the minimum time allowed for reopening a session.
 pub(super) const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The maximum number of logins and new passwords that wait to be hashed. Further ones get `too many requests`.

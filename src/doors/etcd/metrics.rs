@@ -29,7 +29,7 @@ pub(super) struct Method {
     pub(super) kind: &'static str,
 }
 
-/// Hashes only the name, because a method is hashed for every call.
+/// Hashes only the name, to save time: a `Method` is hashed for every call.
 impl std::hash::Hash for Method {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         self.name.hash(state);

@@ -27,12 +27,15 @@ const PASSWORD_BYTES_MAX: usize = 72;
 const DIGEST_BYTES: usize = 31;
 
 pub(super) struct Passwords {
+    /// Limits the number of hashes that are computed at once.
     hashing: Arc<Semaphore>,
+    /// Limits the number of callers that wait or hash. Further callers are refused.
     waiting: Semaphore,
-    /// A caller needs a permit from either `bypass` or `queue` before it waits for `hashing`. New callers try `bypass`
-    /// first. With only a FIFO queue, overload would give every permit to a caller that is about to time out, and no
-    /// login would succeed.
+    /// The permits for which a caller waits in FIFO order if `bypass` has none left. A caller needs a permit from one
+    /// of the two before it may wait for `hashing`.
     queue: Semaphore,
+    /// The permits that a new caller tries first, without waiting. With only the FIFO `queue`, overload would give
+    /// every permit to a caller that is about to time out, and no login would succeed.
     bypass: Semaphore,
     failures: AtomicU64,
 }

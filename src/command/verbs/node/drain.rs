@@ -49,8 +49,9 @@ impl Drain {
     }
 }
 
-/// Waits until the node leads no group for which another active node that is up has a voter. Returns the number of
-/// groups that the node still leads then.
+/// Waits until the node has handed over every group that another node could lead. Such a successor has a voter of the
+/// group, is in the state `Active`, and answers. Returns the number of groups that the node still leads for lack of a
+/// successor.
 fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Failure> {
     let mut left = 0;
     for () in attempts(globals.deadline(), POLL_PAUSE) {

@@ -127,8 +127,8 @@ impl Join {
     }
 }
 
-/// Checks that the binary of a new node supports the cluster's current version (the *rules* in force), and has the
-/// state machine of every keyspace.
+/// Checks that the binary of a new node supports the cluster version in force (which the code calls the *rules*). Also
+/// checks that the binary has each keyspace's state machine, in the version that the keyspace needs.
 pub(super) fn require_compatible_binary(
     globals: &Globals,
     map: &Map,

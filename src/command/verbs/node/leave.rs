@@ -125,8 +125,8 @@ impl Remove {
         row: &NodeRow,
     ) -> Result<(), Failure> {
         let failure = refused::node(row_name(row));
-        // A joining node can be removed even while it runs, because a node that cannot finish its join cannot use
-        // `leave` either. The cluster still refuses the removal if it hears from the node.
+        // Skip this check for a joining node, because a node that cannot finish its join cannot use `leave` either. The
+        // cluster still refuses the removal while it hears from the node.
         if row.state != NodeState::Joining && is_running(&row.into()) {
             return Err(failure
                 .because("it runs, and has its data")

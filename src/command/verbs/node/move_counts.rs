@@ -29,11 +29,14 @@ const NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 const ROLLBACK_CHECK_DELAY: Duration = Duration::from_millis(500);
 
 /// Confirms the moves of the nodes in `found`: sends the move counts from `table` first to each moved node, and then to
-/// all members.
+/// all members. Only warns if a moved node or the cluster is too old for move counts.
 ///
 /// # Errors
-/// Fails if a moved node does not answer, or if a group needs data that only an old directory has. Also fails if the
-/// nodes that have not received the counts could form a quorum together with an old directory.
+/// Fails in these cases:
+///
+/// * A moved node does not answer, or does not adopt its count.
+/// * A group needs data that only an old directory has, and `policy` does not accept the loss.
+/// * The nodes that have not received the counts could form a quorum together with an old directory.
 pub(super) fn confirm(
     policy: LossPolicy<'_>,
     globals: &Globals,

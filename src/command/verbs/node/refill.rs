@@ -1,8 +1,9 @@
-//! Gives a node that has replaced a lost node a new replica of each group of the lost node.
+//! Restores the replicas of a lost node on the new node that has replaced it. Each group of the lost node gets a new
+//! replica there.
 //!
-//! Group 0 (the metadata group) is handled first, because the node learns about the other groups from it. The other
-//! groups are handled several at a time. A group that is lost or stuck does not block the others, and is reported at
-//! the end. A group that is deleted in the meantime is skipped.
+//! Group 0 (the metadata group) is handled first, because the new node learns about the other groups from it. The other
+//! groups are handled several at a time. If one of them is lost or stuck, it does not block the rest, and is reported
+//! at the end. A group that is deleted in the meantime is skipped.
 
 use crate::cluster::{
     AddressSource, LeaderError, ReplaceTarget, ReplaceTimeouts, ask_pooled, node_name,
@@ -157,6 +158,7 @@ impl<'a> Refill<'a> {
         }
     }
 
+    /// Recomputes `pending` and `unfit` by asking each group that has not failed.
     fn find_lost(&mut self) -> Result<(), Failure> {
         self.failed.retain(|it, _| self.map.group(*it).is_some());
         let groups = self.groups().filter(|it| !self.failed.contains_key(it));
@@ -180,7 +182,8 @@ impl<'a> Refill<'a> {
     /// node does not have it. Returns `None` if nothing is to be replaced.
     fn lost_replica(&self, group: GroupId) -> Result<Option<ReplicaNumber>, LeaderError> {
         let target = self.target(group);
-        // No replica has the number 0, so this request only asks which replica of the node is the voter.
+        // The argument names the lost replica. No replica has the number 0, so this request only finds out which
+        // replica the group expects on the node.
         let mut seen = target.plan(Some(ReplicaNumber::default()))?;
         if let Replacement::Done { replica } = seen
             && !self.has(group, replica).map_err(LeaderError::Failed)?
@@ -207,8 +210,8 @@ impl<'a> Refill<'a> {
         Ok(groups.any(|known| (known.group, known.replica) == (group, replica)))
     }
 
-    /// Replaces the replicas in `left`, beginning with that of group 0. Returns the groups that got no new replica,
-    /// each with the reason.
+    /// Replaces the replicas in `pending`, beginning with that of group 0. Returns the groups that got no new replica,
+    /// each with the reason. Fails at once if group 0 gets none.
     fn fill(
         &self,
         console: &Console,

@@ -82,6 +82,7 @@ impl Replace {
         self.require_replaceable(&map, old, &new)?;
         self.reject_moved_node(table.as_ref(), old, &new)?;
         let mut refill = Refill::plan(globals, &map, old.node, &address)?;
+        // Whether the cluster is new enough to drive the step `fill` itself.
         let is_driven = changes::list(globals).is_ok();
         if is_driven {
             require_compatible_binary(globals, &map, &address)?;
@@ -112,8 +113,8 @@ impl Replace {
         }
         let is_waited_for =
             !(self.change_options.dry_run || is_driven && self.change_options.no_wait);
-        // The cluster's own replacement never finishes if one of the groups is lost. So wait for it only if no group
-        // has a known failure. Otherwise, `refill.run` follows the groups individually.
+        // The replacement that the cluster drives never finishes if one of the groups is lost. So wait for it only if
+        // no group has a known failure. Otherwise, `refill.run` below handles the groups one by one.
         if is_waited_for && is_driven && refill.require_no_failures(false).is_ok() {
             changes::wait(console, globals, &[Cause::Replace(old.node), Cause::Refill])?;
             refill = Refill::plan(globals, &read_map(globals)?, old.node, &address)?;
@@ -172,10 +173,11 @@ impl Replace {
         Ok(())
     }
 
-    /// Checks that the new node is not simply the old node at another address, which needs `node move` instead.
+    /// Checks that the new node is not simply the old node at another address, which needs `node move` instead. Also
+    /// refuses a new node that is already gone from this cluster.
     ///
-    /// The exception is a node that was admitted after the cluster was formed, for example by an earlier run of this
-    /// command. For such a node, the command corrects the address.
+    /// A node that was admitted after the cluster was formed, for example by an earlier run of this command, may have
+    /// another address. This command then corrects the address.
     fn reject_moved_node(
         &self,
         table: Option<&NodeTable>,
@@ -198,8 +200,8 @@ impl Replace {
             .remedy(format!("margay node move {} {}", old.node, self.new)))
     }
 
-    /// Checks that no other node still hears from the old node, which may be unreachable only from this host. A dry run
-    /// needs this check. In a real run, the cluster makes it.
+    /// Checks that no other node still hears from the old node. The old node may be running, and unreachable only from
+    /// this host. Only a dry run calls this, because in a real run the cluster makes the check.
     fn require_disconnected(&self, globals: &Globals, old: &MapNode) -> Result<(), Failure> {
         let poll = || ClusterSnapshot::ask(globals).map(|it| it.is_heard(old.node));
         match retry(globals.deadline(), POLL_PAUSE, poll, |it| {

@@ -49,8 +49,8 @@ struct Report {
     draining: Vec<u16>,
     /// The groups that would lose their quorum.
     groups: Vec<StoppingGroup>,
-    /// The groups whose state machine is running on one of the given nodes, and would be impossible to rebuild after a
-    /// restart. Such a group has lost *kept entries*, which are log entries that are part of the machine's state.
+    /// The groups whose state machine is running on one of the given nodes, but could not be rebuilt after a restart.
+    /// The cause is a loss of *kept entries*: log entries that are part of the machine's state.
     unrebuildable: Vec<u32>,
     /// The given nodes that are rewriting damaged or deleted log segments.
     rewriting: Vec<u16>,
@@ -63,11 +63,12 @@ struct Report {
 struct StoppingGroup {
     group: u32,
     keyspace: String,
+    /// The size of the group's quorum.
     needed: usize,
     /// The remaining nodes whose voters are up to date and can store entries.
     left: Vec<u16>,
-    /// The remaining nodes whose voters are not up to date, cannot store entries, or are cut off from the nodes in
-    /// `left`.
+    /// The remaining nodes whose voters do not count, for example because they are behind, draining, unable to store
+    /// entries, or cut off from the nodes in `left`.
     lacking: Vec<u16>,
 }
 
@@ -86,8 +87,8 @@ impl StopCheck {
             .map(|(node, _)| (node.node, first.contact_address(node)));
         let logs = logs_of(up, globals.deadline());
         let mut groups = stopping([&first, &first], &logs, &nodes, &commits);
-        // Take a second sample if a voter was not ready, or if a node sent no report about its logs. A node of an older
-        // version does not remember that its log was recently full.
+        // Take a second sample if a voter was not ready, or if a node sent no report about its logs. Without that
+        // report, which older versions lack, one sample cannot show that a log was full a moment ago.
         if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {
             std::thread::sleep(SAMPLE_PAUSE);
             groups = stopping([&first, &sample()?], &logs, &nodes, &commits);
@@ -215,11 +216,12 @@ fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
 }
 
 /// Returns whether a voter cannot be relied on to store more entries: its log is nearly full, its disk hangs or is
-/// damaged, or its node is stopping.
+/// damaged, or its node is stopping. Being up to date does not rule that out, because an idle group has no new entries.
 ///
-/// This check is needed because a voter of an idle group stays up to date even if it could not store another entry. A
-/// log counts as full from its soft limit on, at which the leader stops counting on the voter for commands. A log on a
-/// full disk briefly has free space whenever it reuses a segment, so the caller checks both samples.
+/// A log counts as full once it reaches its soft limit, because the leader then stops counting on the voter for
+/// commands.
+///
+/// A log on a full disk briefly has free space whenever it reuses a segment, so the caller checks both samples.
 fn cannot_store(snapshot: &ClusterSnapshot, voter: &MemberOverview<'_>) -> bool {
     let (Some(status), Some(own)) = (snapshot.status(voter.node), voter.status) else {
         return false;

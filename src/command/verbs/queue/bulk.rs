@@ -50,7 +50,9 @@ pub(super) struct Delete {
 struct Report<'a> {
     keyspace: &'a str,
     queue: &'a str,
+    /// Whether the queue existed before the command.
     existed: bool,
+    /// The number of items that were returned or removed.
     item_count: u64,
 }
 

@@ -1,7 +1,8 @@
 //! Lets the workers of `margay queue work --parallel` process a *suspect* item alone.
 //!
-//! An item is suspect if it may have crashed its previous worker. The workers of one command line die together. Without
-//! isolation, each crash would therefore also use up a try of the innocent items that ran at the same time.
+//! An item is suspect if it may have crashed its previous worker. Such a crash can take down the other workers of the
+//! same command too. Each item has a limited number of tries, and without isolation, the innocent items that ran at the
+//! same time would lose a try as well.
 
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
@@ -12,6 +13,7 @@ use std::path::Path;
 /// shared to run beside others. The kernel releases the lock of a worker that dies.
 pub(super) struct IsolationLock {
     file: File,
+    /// Whether the last `try_enter` got the exclusive lock, and `leave` has not been called since.
     is_alone: bool,
 }
 

@@ -19,9 +19,12 @@ const KILL_MARGIN_NS: u64 = 100_000_000;
 pub(super) struct Lease<'a> {
     queue: Queue,
     taker: &'a Taker,
+    /// The fencing token that identifies the lease.
     fence: u64,
+    /// The duration of the lease, and of each extension.
     time: Duration,
-    /// The time at which the last successful extension was sent, or else the request that took the item.
+    /// The send time of the last request that the group has confirmed: an extension, or at first the request that took
+    /// the item.
     confirmed_ns: u64,
     /// The extension that is in flight: the time at which it was sent, and the channel for its answer.
     extension: Option<(u64, Receiver<Result<bool, ClientError>>)>,

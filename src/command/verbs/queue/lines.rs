@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 /// The limit for the length of an input line. An escape sequence needs four bytes to express one byte of an item.
 const LINE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
 
-/// The size of the read buffer. It limits the bytes that a batch has in addition to its first line.
+/// The size of the read buffer. After its first line, a batch takes only lines that are already buffered, so this also
+/// limits the size of a batch.
 const BUFFER_BYTES: usize = 64 << 10;
 
 pub(super) struct Lines {

@@ -47,6 +47,7 @@ struct Report<'a> {
     keyspace: &'a str,
     queue: &'a str,
     id: u64,
+    /// The fencing token of the lease under which the item was taken.
     fence: u64,
     tries: u32,
     item: Option<String>,

@@ -9,8 +9,11 @@
 //!    └─────────────────────────────────────────────────┴── the lease may be lost ──> kill the job
 //! ```
 //!
-//! An item is *suspect* if it may have crashed its previous worker. With `--parallel`, such an item runs alone, so that
-//! another crash does not use up the tries of other items.
+//! An item has a limited number of tries. To *give back* an item uses up a try, and to *put back* an item does not. If
+//! a command fails while the worker is stopping, its item is only put back.
+//!
+//! An item is *suspect* if it may have crashed its previous worker. With `--parallel`, such an item runs alone from try
+//! `ISOLATED_TRY` on, so that another crash does not use up the tries of other items.
 
 use super::super::lock::job::{Job, POLL_PAUSE, Stage, not_started};
 use super::super::lock::signals::{ENDING, Signals};
@@ -35,7 +38,7 @@ use std::process::ExitStatus;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// How long the descendants of a command that was signalled to end may outlive it, before they are killed.
+/// When the worker is stopping, how long the descendants of a command may outlive the command before they are killed.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// How long a stopping worker waits for the answer to a take that is in flight, so that it can put the item back.
@@ -138,8 +141,8 @@ struct Worker<'a> {
     queue: Queue,
     signals: Signals,
     isolation: Option<IsolationLock>,
-    /// The time until which suspect items are postponed. Several suspects alternate at the head of the queue, so they
-    /// share one deadline.
+    /// The time until which suspect items are postponed. Several suspect items can take turns at the head of the queue,
+    /// so one deadline covers all of them.
     postponed: Option<Deadline>,
     /// Whether a signal has asked the worker to stop.
     is_ending: bool,
@@ -243,8 +246,8 @@ impl Worker<'_> {
             }
             let (lease, (sender, answer)) = (self.work.lease, channel());
             // A signal does not interrupt a blocking call of the client, so the call runs on another thread. After a
-            // signal, only `ready` is abandoned at once. A take may lease an item, so it gets up to `TAKE_TIMEOUT` to
-            // finish.
+            // signal, a call of `ready`, which only waits for an item, is abandoned at once. A call of `take` may lease
+            // an item, so it gets up to `TAKE_TIMEOUT` to finish.
             std::thread::spawn(move || {
                 let taken = match is_idle {
                     true => taker.ready(until.left().unwrap_or_default()).map(|_| None),
@@ -326,8 +329,9 @@ impl Worker<'_> {
         isolation.admit(false)
     }
 
-    /// Fetches the item's unique key for `MARGAY_ITEM_KEY`. Returns `Some(None)` if the queue's state machine does not
-    /// provide keys yet. Returns `None` if the request has failed otherwise, and the item must be put back.
+    /// Fetches the item's unique key for `MARGAY_ITEM_KEY`. Returns `Some(None)` if the cluster refuses the request, as
+    /// it does if the state machine is too old to provide keys. Returns `None` after any other error, and the item must
+    /// then be put back.
     fn key_of(&self, taken: &Taken) -> Option<Option<ItemKey>> {
         match self.queue.keys(taken) {
             Ok(keys) => Some(keys.first().copied()),

@@ -14,8 +14,11 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::process::Child;
 
-/// Runs the current command line in up to `workers` child processes. They share `runs`, the total number of times that
-/// the user's command may run. Returns the exit code of the first worker that fails, or 0.
+/// Runs the current command line in up to `workers` child processes. `runs` is the total number of times that the
+/// user's command may run, and is divided among the workers.
+///
+/// Returns 0 if all workers succeed. When a worker fails, the others get SIGTERM, and the result is the failed worker's
+/// exit code, or 1 if a signal has killed it.
 pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
     let signals = Signals::catch();
     let shares = (0..workers).map(|number| runs / workers + u64::from(number < runs % workers));

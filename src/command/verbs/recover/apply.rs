@@ -2,12 +2,14 @@
 //! replica. It also recovers groups whose state machines have stopped because *kept entries* (log entries that are part
 //! of the state) are lost.
 //!
-//! A recovery can lose acknowledged writes, so the command first chooses a replica for each group and checks the
-//! consequences. Without `--yes`, it stops there. Otherwise it obtains the reachable nodes' promise for a new *ballot*,
-//! a unique number that excludes concurrent runs, and checks that the choices still hold.
+//! A recovery can lose acknowledged writes, so the command proceeds in steps:
 //!
-//! Group 0, which holds the cluster's metadata, is recovered first. It then records which nodes are *given up*, that
-//! is, barred from returning with their data. The other groups follow.
+//! 1. It chooses a replica for each group, and checks the consequences. Without `--yes`, it stops here.
+//! 2. It makes the reachable nodes promise a new *ballot*, a unique number that excludes concurrent runs. It then
+//!    checks that the choices still hold.
+//! 3. It recovers group 0, which holds the cluster's metadata, if that group is among the chosen ones.
+//! 4. It records in group 0 which nodes are *given up*, that is, barred from returning with their data.
+//! 5. It recovers the other groups.
 
 use super::lost_nodes::{announce_losses, require_no_other_loss, require_silent};
 use super::nodes;
@@ -78,7 +80,7 @@ impl FromStr for KeepChoice {
 /// The result of a recovery, for the JSON and text output.
 #[derive(Debug, Serialize)]
 struct RecoveryReport {
-    /// The node whose log is kept for the first group in `groups`.
+    /// The node whose log the first group in `groups` continues with, or 0 if `groups` is empty.
     kept: u16,
     groups: Vec<GroupReport>,
     /// The nodes that are given up.
@@ -93,7 +95,7 @@ struct GroupReport {
     last: u64,
     /// The node whose replica the group continues with.
     node: u16,
-    /// The indexes of the lost kept entries, without which the group continues.
+    /// The indexes of the kept entries that are lost. The group continues without them.
     lost_entries: Vec<Index>,
 }
 
@@ -277,8 +279,11 @@ impl Apply {
         })
     }
 
-    /// Returns the surviving replicas of the groups to recover, and of the groups that `--all` leaves out. A group is
-    /// left out if it has no replica and `--empty` is not given, or if it has only new replicas that never caught up.
+    /// Returns two lists of groups with their surviving replicas: the groups to recover, and the groups that `--all`
+    /// leaves out. A group is left out in two cases:
+    ///
+    /// * It has no replica, and `--empty` is not given.
+    /// * It has only new replicas that never caught up.
     fn all_survivors(
         &self,
         runner: &Runner<'_>,
@@ -400,7 +405,7 @@ fn carry_out(
     }
 }
 
-/// Makes the other replicas of the group stand aside, and makes the replica on `node` the leader.
+/// Makes the other replicas stop taking part in the group, and makes the replica on `node` the leader.
 fn take_over(
     runner: &Runner<'_>,
     survivors: &GroupSurvivors,

@@ -70,11 +70,12 @@ fn heard_of(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, NodeId)> 
     })
 }
 
-/// Checks that this run recovers every stuck group that has a member on one of the `lost` nodes. Groups that are still
-/// waiting for a restore are exempt.
+/// Checks that giving up the `lost` nodes harms no group outside this run. A group is harmed if it has a member on a
+/// lost node, and cannot continue without a forced recovery. Groups that are still waiting for a restore from a backup
+/// are exempt.
 ///
 /// # Errors
-/// Fails with a list of the other groups, unless `policy` accepts their loss.
+/// Fails with a list of the harmed groups, unless `policy` accepts their loss.
 pub(super) fn require_no_other_loss(
     lost: &[NodeId],
     recovered: &[GroupSurvivors],

@@ -19,8 +19,8 @@ const GROUPS_PER_PAGE: u32 = 1_024;
 /// How long a run waits for replicas that are about to be created.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns an error if a request failed because of TLS, for example an expired certificate or a different TLS mode.
-/// Such a node must not count as lost: it has its data, and may be part of a majority that is still working.
+/// Returns an error if a request failed because of TLS, for example an expired certificate or a different TLS mode. The
+/// node that refused must not count as lost: it has its data, and may be part of a majority that is still working.
 fn alive_but_refusing(error: OperatorError) -> Option<Failure> {
     let failure = endpoint_failure(error);
     let remedy = "a node runs there, so it is not lost: mend its TLS, or stop it";

@@ -1,9 +1,11 @@
 //! Builds the output of `recover plan`: the surviving replicas of groups, and advice on how to proceed. `recover apply`
 //! prints the same summary when it is run without `--yes`.
 //!
-//! A group is *stuck* if it cannot continue without a forced recovery. Either it has no leader and too few intact
-//! voters to elect one, or it is *starved*. In a starved group, the state machines have stopped because *kept entries*
-//! (log entries that are part of the state) are lost.
+//! A group is *stuck* if it cannot continue without a forced recovery. There are two causes:
+//!
+//! * The group has no leader, and too few intact voters to elect one.
+//! * The group is *starved*: its state machines have stopped because *kept entries* are lost. Those are log entries
+//!   that a machine keeps as part of its state.
 
 use crate::terminal::{Envelope, table};
 use margay_engine::admin::recovery::{GroupSurvivors, Nodes, RESTORE_FIRST, leads, lost_flag};
@@ -38,10 +40,11 @@ pub(super) struct Report<'a> {
     replicas: Vec<Replica>,
     /// The nodes that do not answer, and that may have a voter of the group.
     silent: Vec<NodeId>,
-    /// The node with the most complete log.
+    /// The node with the best log to continue with, as `GroupSurvivors::best` chooses it.
     best: Option<NodeId>,
-    /// The number of intact voters. `needed` is the number that an election requires.
+    /// The number of intact voters.
     well: usize,
+    /// The number of voters that an election requires.
     needed: usize,
     pub(super) advice: String,
     #[serde(skip)]
@@ -66,6 +69,7 @@ struct Replica {
     reason: Option<String>,
     /// The unique ids (*ballots*) of the forced recoveries that the replica has gone through.
     history: Vec<String>,
+    /// Whether the replica is set aside: retained on disk, but taking no part in its group.
     is_aside: bool,
     /// The indexes of the kept entries whose loss has stopped the replica's state machine.
     lost_entries: Vec<Index>,

@@ -26,6 +26,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(30);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Runner<'a> {
     pub(super) nodes: &'a Nodes,
+    /// The cluster id and the ballot, which identify this run in requests.
     pub(super) run: Run,
     /// How long each request may take.
     timeout: Duration,
@@ -46,8 +47,10 @@ impl<'a> Runner<'a> {
         Deadline::after(self.timeout)
     }
 
-    /// Picks a new ballot, makes all reachable nodes promise it, and returns a runner that uses it. `keeper` is the
-    /// node with whose log group 0 (the metadata group) continues, or 0 if this run does not recover group 0.
+    /// Picks a new ballot, makes all reachable nodes promise it, and returns a runner that uses it.
+    ///
+    /// `keeper` is recorded in the ballot. It is the node whose log group 0 (the metadata group) continues with, or 0
+    /// if this run does not recover group 0.
     ///
     /// # Errors
     /// Fails if a concurrent run has obtained a promise for a higher ballot, or if a node does not answer.
@@ -80,10 +83,10 @@ impl<'a> Runner<'a> {
         })
     }
 
-    /// Sends `action` to the replica of `group` at `address`, and retries while the node is not ready. Falls back to
-    /// the older request without a ballot if the node does not understand the current request.
+    /// Sends `action` to the replica of `group` at `address`, and retries while the node is not ready. If the node is
+    /// too old for ballots, a `RecoveryAction::Step` is sent again in the older request, which has no ballot.
     ///
-    /// `stamp` distinguishes groups that were given the same id before and after a recovery of group 0.
+    /// After a recovery of group 0, two different groups may have the same id. `stamp` says which of them is meant.
     pub(super) fn ask(
         &self,
         address: &str,

@@ -33,7 +33,8 @@ pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivor
     Ok(survivors)
 }
 
-/// Collects the surviving replicas of all groups that cannot continue without a forced recovery.
+/// Collects the surviving replicas of the groups that no reachable node leads, and that cannot continue without a
+/// forced recovery.
 ///
 /// # Errors
 /// Fails if the groups cannot be listed, or if [`of`] fails for a group.

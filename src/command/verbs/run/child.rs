@@ -16,8 +16,8 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 const POLL_PAUSE: Duration = Duration::from_millis(100);
-/// The number of polls without a heartbeat after which a child counts as hung, which takes five seconds. Polls are
-/// counted instead of elapsed time, so that a pause of the whole host is not mistaken for a hang.
+/// The number of polls without a heartbeat after which a child counts as hung. That is five seconds. Polls are counted
+/// instead of elapsed time, so that a pause of the whole host is not mistaken for a hang.
 const SILENT_POLLS_MAX: u32 = 50;
 /// The number of polls between two checks of whether the child's command line is outdated. That is one check per
 /// second.
@@ -35,6 +35,7 @@ const OOM_SCORE_MAX: i32 = 1_000;
 const STARTING: &str = "is starting";
 
 pub(super) struct Child {
+    /// The subcommand that the child runs: `etcd` or `gateway`.
     verb: String,
     state: Mutex<State>,
 }
@@ -54,11 +55,11 @@ impl Child {
         Self { verb, state }
     }
 
-    /// Starts the process, and restarts it whenever it exits. Never returns, because the kernel ends the process when
-    /// the thread that started it ends.
+    /// Starts the process, and restarts it whenever it exits. Never returns, not even after `stop_all`: the kernel
+    /// would end the process as soon as the thread that started it ends.
     ///
-    /// `arguments` returns the command line, or `None` or an error while the process cannot start yet. The process is
-    /// also restarted when `is_outdated` returns true for its command line.
+    /// `arguments` returns the command line. While the process cannot start yet, it returns `None` or an error. The
+    /// process is also restarted when `is_outdated` returns true for its command line.
     pub(super) fn supervise(
         &self,
         mut arguments: impl FnMut() -> Result<Option<Vec<String>>, Failure>,
@@ -143,9 +144,10 @@ impl Child {
         }
     }
 
-    /// Checks for a heartbeat, and reports the child's status or a hang. `silent_polls` is the number of polls since
-    /// the last heartbeat, and the new number is returned. It is `None` before the first heartbeat, and after a hang
-    /// has been reported.
+    /// Checks for a heartbeat, and reports the child's status or a hang. `id` is the child's process id.
+    ///
+    /// `silent_polls` is the number of polls since the last heartbeat. The count is `None` before the first heartbeat,
+    /// and after a hang has been reported. Returns the updated count.
     fn poll_heartbeat(
         &self,
         heartbeat: &HeartbeatReceiver,

@@ -100,14 +100,15 @@ impl ChildCommand {
         &self.arguments[0]
     }
 
-    /// Reads the certificates, and returns this command line with `--caller-roles` added if they require it. That
+    /// Reads the certificates, and returns a copy of this command line. `--caller-roles` is added if the child accepts
+    /// certificates from the cluster's own authorities, or if it is a gateway that uses a node's certificate. That
     /// option limits each caller to its own roles, instead of giving it all rights of the child.
     ///
     /// The files may change while the node runs, so this is done before each start of the process.
     ///
     /// # Errors
-    /// Returns `CertificateUnfit` if a file cannot be used. Also fails if the process would give the node's rights to
-    /// its callers.
+    /// Returns `CertificateUnfit` if a file cannot be used. Also fails if `--caller-roles` is needed, but
+    /// `--trusted-ca-file` is not set.
     pub(super) fn with_certificates(&self) -> Result<Self, Failure> {
         let mut command = self.clone();
         let (globals, admission) = self.admission()?;
@@ -170,8 +171,8 @@ impl ChildCommand {
         }
     }
 
-    /// Parses the command line. Returns the global options, which set the identity of the process towards the cluster,
-    /// and the options that control which callers it admits.
+    /// Parses the command line. Returns two sets of options: the global options say how the child authenticates to the
+    /// cluster, and `Admission` says which callers the child admits.
     fn admission(&self) -> Result<(Globals, Admission), Failure> {
         #[cfg(feature = "etcd")]
         if self.etcd.is_some() {

@@ -23,11 +23,11 @@ use std::time::Duration;
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Polls the former addresses of founders, and returns after a day. The day starts when this function first sees that
-/// the node is a member.
+/// Polls the former addresses of founders for a day, and then returns. The day starts when this function first sees
+/// that the node is a member.
 ///
-/// By then, the configuration file that founded this cluster no longer permits founding, because `found_until` can be
-/// at most a day ahead. A file that is generated later permits a new founding, which this poll no longer prevents.
+/// A day is enough, because a configuration file permits founding only until its `cluster.found_until`, and a blank
+/// node refuses a time that is more than a day ahead. The poll does not protect against a file that is generated later.
 pub(super) fn poll(data: &Path) {
     let mut deadline: Option<Deadline> = None;
     while deadline.is_none_or(|it| it.left().is_some()) {

@@ -136,9 +136,9 @@ impl Founding {
         }
     }
 
-    /// Makes this process reach its own entry of `cluster.nodes` at the node's `listen` address. This is needed if the
-    /// entry is the host's own name, and the host resolves that name to a loopback address on which the node does not
-    /// listen.
+    /// Redirects this process's connections to itself, if its own name resolves to an address on which it does not
+    /// listen. That happens if `cluster.nodes` lists the host's name, and `/etc/hosts` maps the name to a loopback
+    /// address. The connections then go to the `listen` address instead.
     ///
     /// No other unreachable name is assumed to mean this node. Otherwise, a node that is not listed could take the
     /// place of a listed node that is down.

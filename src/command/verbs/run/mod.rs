@@ -55,8 +55,8 @@ pub(crate) struct Run {
     settings: SettingOptions,
 }
 
-/// A function that runs the shards of a node until the node stops. If a shard has ended the node, the function returns
-/// the code of the reason.
+/// A function that runs the shards of a node until the node stops. If a shard has made the node stop, the function
+/// returns the message code that says why.
 pub(crate) type ServeFn<'a> = dyn Fn(PreparedNode) -> Result<Option<Code>, RuntimeError> + 'a;
 
 /// A node that is ready to start. Its data directory has been checked, and is locked by this process.
@@ -74,8 +74,7 @@ pub struct PreparedNode {
     pub lock: DirectoryLock,
     /// The node's certificates and security settings, or `None` if the node does not use TLS.
     pub security: Option<Arc<Security>>,
-    /// The information that the node reports to other nodes about its settings for founding a cluster, and about its
-    /// etcd proxy.
+    /// The node's settings for founding a cluster, and the URL of its etcd proxy. The node reports them to other nodes.
     pub services: margay_wire::admin::Services,
 }
 

@@ -1,8 +1,8 @@
-//! Checks and starts the services that a node runs in addition to its replicas.
+//! Checks and starts the services that a node runs in addition to its replicas:
 //!
-//! One service *founds* the cluster: it forms the cluster from the node's settings while the node is *blank* (belongs
-//! to no cluster). The others are child processes: an etcd proxy (*door*), whose keyspace is called the *store*, and a
-//! JSON gateway.
+//! * *Founding* forms the cluster from the node's settings while the node is *blank* (belongs to no cluster).
+//! * The *door* is a child process that serves etcd's API. Its keyspace is called the *store*.
+//! * The *gateway* is a child process that serves a JSON API.
 
 use super::child::Child;
 use super::child_command::ChildCommand;
@@ -26,8 +26,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 
-/// The node's memory limit divided by this number is the default share of the door and the gateway together. They get
-/// less if they do not need all of it.
+/// By default, the door and the gateway together get the node's memory limit divided by this number. Each child's
+/// budget is then clamped to a minimum and a maximum (see `ChildCommand::new`).
 const MEMORY_SHARE: u64 = 4;
 /// The least memory that the child processes must leave to the node. A node needs most of this even without any data.
 const NODE_BYTES_MIN: u64 = 128 << 20;
@@ -138,8 +138,9 @@ impl Services {
         report
     }
 
-    /// Starts one thread for the founding, and one supervisor thread for each child. Returns a guard for the children,
-    /// and a replacement for `signals` that delivers a signal only after the children have stopped.
+    /// Starts one supervisor thread for each child, and one thread that founds the cluster and then runs
+    /// `departed_founders::poll`. Returns a guard for the children, and a replacement for `signals` that delivers a
+    /// signal only after the children have stopped.
     pub(super) fn start(
         self,
         globals: &Globals,
@@ -201,7 +202,7 @@ impl Services {
         }))
     }
 
-    /// Returns whether the node's address differs from the address in `arguments`, the command line of a child. Such a
+    /// Returns whether the node's address differs from the address in `words`, the command line of a child. Such a
     /// child must be restarted: it routes the old address to this host, but that address may belong to another node by
     /// now.
     fn has_moved(&self, words: &[String]) -> bool {

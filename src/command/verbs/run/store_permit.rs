@@ -4,9 +4,10 @@
 //! discarded. So a node creates a store only while its cluster is being *founded* (first formed from the nodes'
 //! settings).
 //!
-//! The deadline `cluster.found_until` alone cannot show that, because a newly generated configuration file sets a new
-//! deadline even in an old cluster. The permit is therefore a file. A node writes the file only while it is *blank*
-//! (belongs to no cluster), and removes the file as soon as the store exists.
+//! The setting `cluster.found_until` is a deadline for founding. But it does not prove that the cluster is new, because
+//! a newly generated configuration file sets a new deadline even in an old cluster. So the node also needs a permit
+//! file. It writes the file only while it belongs to no cluster, and removes the file once it sees that the store
+//! exists.
 
 use crate::local::data_directory::CREATES_STORE_FILE;
 use crate::local::identity::Membership;
@@ -18,6 +19,7 @@ use margay_node::config::Config;
 #[derive(Clone)]
 pub(super) struct StorePermit {
     file: Marker,
+    /// The value of `cluster.found_until`.
     until_seconds: Option<u64>,
 }
 

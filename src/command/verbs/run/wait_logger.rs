@@ -11,8 +11,10 @@ const INITIAL_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) struct WaitLogger {
     code: Code,
+    /// The start of each log line, which says what is waiting.
     what: String,
     initial_delay: Option<Deadline>,
+    /// The reason that was logged last, and the time at which it may be repeated.
     last_logged: Option<(String, Deadline)>,
 }
 
@@ -52,7 +54,8 @@ impl WaitLogger {
 
 /// Formats the cause of a wait and its remedies as one line.
 pub(super) fn in_one_line(failure: &Failure) -> String {
-    // The usual titles of these two codes address an operator who has sent a request, so they are omitted or replaced.
+    // The usual titles of `Refused` and `NodeNotBlank` address an operator who has sent a request, so they are omitted
+    // or replaced.
     let code = failure.code();
     let title = if code == Code::Refused {
         String::new()

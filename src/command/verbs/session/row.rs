@@ -47,8 +47,11 @@ pub(super) struct Row {
     /// The address of the client. Null if the client has no connection to the leader.
     address: Option<String>,
     timeout_ms: u64,
+    /// The time since the client was last heard, or since an operator expired the session.
     silent_ms: u64,
+    /// The number of events whose acknowledgement by the client is not in the log yet.
     pending_events: u64,
+    /// The number of command outputs that are retained, because the client may request them again.
     pending_outputs: u64,
     /// The time until the session ends, if an operator has expired it. Null otherwise.
     ends_in_ms: Option<u64>,

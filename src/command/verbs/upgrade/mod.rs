@@ -64,7 +64,7 @@ struct NodeVersions {
 
 /// The reason why the versions of a node are unknown.
 enum UnavailableReason {
-    /// The node is too old to report its versions. The value is the newest rules that it supports.
+    /// The node is too old to report its versions. Holds the newest rules that the node supports.
     Older(Rules),
     /// The node does not answer.
     Silent(Failure),
@@ -395,9 +395,11 @@ fn unfinished(fact: &'static str, value: String) -> Failure {
 }
 
 impl VersionSnapshot {
-    /// Fails if the upgrade would make a problem permanent, since an upgrade cannot be undone. That is the case if a
-    /// machine has a type that the encoding cannot represent and that blocks the upgrade, or if a node's binary cannot
-    /// run a group of a machine that would be raised.
+    /// Fails if the upgrade, which cannot be undone, would make one of these problems permanent:
+    ///
+    /// * A machine has a type that the encoding cannot represent, and a node reports that as an obstacle to the
+    ///   upgrade.
+    /// * A machine would be raised, but a node's binary cannot run one of its groups.
     fn require_compatible_machines(
         &self,
         report: &Report,

@@ -1,8 +1,10 @@
 //! The report that `margay upgrade` prints about the versions of a cluster, as JSON or as text.
 //!
-//! The *rules* are the cluster version, which determines what may be written and sent. Each state machine has its own
-//! version too. A node *offers* the versions that its binary supports, and a version is *in force* once the cluster has
-//! been raised to it. *Kept entries* are log entries that a machine keeps as part of its state.
+//! * The *rules* are the cluster version, which determines what may be written and sent. Each state machine has its own
+//!   version too.
+//! * A node *offers* the versions that its binary supports.
+//! * A version is *in force* once the cluster has been raised to it.
+//! * *Kept entries* are log entries that a machine keeps as part of its state.
 
 use crate::terminal::table;
 use margay_engine::codes::program;
@@ -19,7 +21,7 @@ pub(super) struct Report {
     pub(super) rules_offered: u16,
     pub(super) nodes: Vec<ReportNode>,
     pub(super) machines: Vec<ReportMachine>,
-    /// The machines that keep entries, but whose commands for that are refused because the rules in force are too old.
+    /// The machines that cannot keep entries yet, because the rules in force are too old.
     pub(super) waiting_for_rules: BTreeSet<String>,
 }
 
@@ -31,7 +33,9 @@ pub(super) struct ReportNode {
     /// The node's version of Margay; null if the node does not answer, or is too old to report it.
     pub(super) binary: Option<String>,
     pub(super) rules_newest: Option<u16>,
+    /// The number of the node's replicas whose groups have not been upgraded to the versions in force yet.
     pub(super) groups_behind: Option<u32>,
+    /// Why the node's versions are missing, if they are.
     pub(super) reason: Option<String>,
 }
 
@@ -46,9 +50,9 @@ pub(super) struct ReportMachine {
     pub(super) newest: Option<u32>,
     /// The addresses of the nodes that lack the version `newest`.
     pub(super) lacked_by: Vec<String>,
-    /// The oldest version of the machine that applied an entry which is still kept, on any node that answers.
-    /// `oldest_live_group` is a group with such an entry.
+    /// The oldest version of the machine that has applied one of the kept entries, on any node that answers.
     pub(super) oldest_live: Option<u32>,
+    /// A group with a kept entry that was applied by the version `oldest_live`.
     pub(super) oldest_live_group: Option<GroupId>,
     /// The nodes of `lacked_by`, as names for the text output.
     #[serde(skip)]

@@ -23,7 +23,7 @@ pub(super) struct DoorList {
     door_urls: BTreeMap<NodeId, Option<String>>,
 }
 
-/// The address of a node, and whether the node should have a replica of a given Raft group.
+/// The address of a node, and whether the cluster map assigns it a replica of the group that was asked about.
 pub(super) struct ReplicaLocation {
     pub(super) node: NodeId,
     pub(super) address: String,
@@ -90,7 +90,8 @@ impl DoorList {
             .collect()
     }
 
-    /// Returns each node whose door the clients of this door can reach, with the node's host name and the door's URL.
+    /// Returns the doors to list for the clients of this door: each with its node, the node's host name, and its URL.
+    /// Another node's door is left out if its URL is a loopback address although that node's own address is not.
     pub(super) fn doors(&self, own: NodeId) -> impl Iterator<Item = (NodeId, &str, String)> {
         let model = self.map.node(own).zip(self.door_urls.get(&own));
         self.map.nodes.iter().filter_map(move |node| {

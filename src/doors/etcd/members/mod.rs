@@ -1,10 +1,9 @@
 //! Presents Margay's nodes as the members of an etcd cluster. This applies to a door (an etcd proxy) that is run by a
-//! node.
+//! node. The members are the nodes that run a door for the same *store* (the `kv` keyspace).
 //!
 //! Scripts for etcd restart one member after the other, and wait in between until all members are healthy. A door can
-//! serve while its own node's replica is down or behind, so such a script could destroy the quorum. A door therefore
-//! reports itself healthy only while its node's replica of the store (the `kv` keyspace) is healthy. The other members
-//! are the nodes that run a door for the same keyspace.
+//! serve while its own node's replica of the store is down or behind, so such a script could destroy the quorum. If its
+//! node should have a replica, a door therefore reports the health of that replica as its own.
 
 mod door_list;
 mod replica_monitor;
@@ -34,7 +33,7 @@ pub(super) struct Members {
 struct MembersState {
     list: DoorList,
     replica: ReplicaView,
-    /// The problem of an unhealthy replica on a node that is not in the member list, if there is such a replica.
+    /// The health problem of a replica whose node is not in the member list. `None` if all such replicas are healthy.
     unlisted_trouble: Option<String>,
     /// The Raft group of the store, and an index that the group's leader has recently applied.
     store: (GroupId, Option<Index>),
@@ -122,8 +121,8 @@ impl Members {
         self.state().replica.trouble.clone()
     }
 
-    /// Returns why this node's replica, or else a replica on a node outside the member list, is unhealthy. A client
-    /// that checks all listed members would otherwise miss the unlisted replica.
+    /// Returns why this node's replica is unhealthy. If it is healthy, returns the problem of a replica on a node
+    /// outside the member list. A client that checks all listed members would otherwise miss that replica.
     pub(super) fn any_trouble(&self) -> Option<String> {
         self.health_problem()
             .or_else(|| self.state().unlisted_trouble.clone())

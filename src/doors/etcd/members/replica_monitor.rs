@@ -13,8 +13,13 @@ use std::time::Duration;
 const LAG_NS_MAX: u64 = 3_000_000_000;
 const STATUS_TIMEOUT: Duration = Duration::from_nanos(LAG_NS_MAX);
 
-/// The message codes that make a replica unhealthy. In order: it forgot what it acknowledged, its log has diverged, it
-/// is damaged, it is behind (for example while it is being rebuilt), and it has left its group.
+/// The codes of the health problems that make a replica unhealthy:
+///
+/// * 204: it forgot what it acknowledged.
+/// * 205: its log has diverged.
+/// * 210: it is damaged.
+/// * 217: it is behind, for example while its state machine is being rebuilt.
+/// * 235: it has left its group.
 const UNHEALTHY_CODES: [u16; 5] = [204, 205, 210, 217, 235];
 const NODE_STOPPING: u16 = 218;
 
@@ -23,6 +28,7 @@ const NODE_STOPPING: u16 = 218;
 pub(in crate::etcd) struct ReplicaView {
     pub(in crate::etcd) status: Option<GroupStatus>,
     pub(in crate::etcd) leader_changes: u64,
+    /// Why the replica is unhealthy, or `None` if it is healthy.
     pub(super) trouble: Option<String>,
 }
 
@@ -38,6 +44,7 @@ impl Default for ReplicaView {
 
 #[derive(Default)]
 pub(super) struct ReplicaMonitor {
+    /// The connection to the node.
     line: Option<Line>,
     group: Option<GroupId>,
     progress: Progress,
@@ -121,6 +128,7 @@ struct Progress {
 }
 
 impl Progress {
+    /// Records that the replica has reached the index `reached`. Returns whether the replica keeps up.
     fn note(&mut self, reached: Index, leaders_index: Option<Index>, now_ns: u64) -> bool {
         self.target = self.target.or(leaders_index.map(|it| (it, now_ns)));
         if let Some((index, since_ns)) = self.target {

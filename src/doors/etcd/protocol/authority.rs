@@ -1,9 +1,11 @@
 //! Overwrites the `:authority` header of incoming requests before the HTTP/2 library parses it.
 //!
 //! etcd's Go clients up to 3.5.0 put a URL or a list of endpoints into that header. etcd accepts this, but the library
-//! resets the stream. The proxy does not use the value, so each of its bytes is replaced by the encoding of `X`, and
-//! all lengths on the wire stay the same. The decoded value can only get shorter, and so can its entry in HPACK's
-//! dynamic table. The server therefore never evicts an entry that the client still refers to.
+//! resets the stream. The proxy does not use the value. So if the value is longer than `KEPT_BYTES_MAX`, each of its
+//! bytes is replaced by the encoding of `X`.
+//!
+//! All lengths on the wire stay the same, and the decoded value does not get longer. That matters for HPACK's dynamic
+//! table: with a larger entry, the server could evict an entry that the client still refers to.
 
 use super::pacing::{Pacing, Throttle};
 use crate::etcd::limits::READ_BYTES_MAX;
@@ -134,13 +136,17 @@ struct FrameScanner {
     is_other_protocol: bool,
     /// The number of data frames that did not end their stream. `Pacing` resets it.
     open_count: usize,
+    /// The frame header that is being read.
     head: [u8; 9],
+    /// The number of bytes of `head` that have arrived.
     head_bytes: usize,
-    /// Whether the next byte is the length of the frame's padding. `before`, `block` and `after` count the frame's
-    /// remaining bytes before, in and after its header block.
+    /// Whether the next byte is the length of the frame's padding.
     is_padded: bool,
+    /// The bytes left to skip before the frame's header block.
     before: usize,
+    /// The bytes left in the frame's header block.
     block: usize,
+    /// The bytes left to skip until the next frame.
     after: usize,
     field: Field,
 }

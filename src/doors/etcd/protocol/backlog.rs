@@ -1,12 +1,15 @@
-//! Buffers the requests that a client has sent on a gRPC stream and that the proxy has not processed yet.
+//! Buffers the *backlog* of a gRPC stream: the requests that a client has sent and that the etcd proxy has not
+//! processed yet.
 //!
 //! The HTTP/2 library closes a connection that has about 2,000 small unread frames, long before its flow control window
 //! is full. So a task takes each frame immediately, and keeps only its bytes. That reopens the window, and disables
-//! HTTP/2's backpressure. A long backlog of watch requests therefore slows the client down through `pacing` instead.
+//! HTTP/2's backpressure. Instead, a long backlog of watch requests makes the connection pause its reads (see
+//! `pacing`).
 //!
-//! Lease renewals are never slowed down. A pause in reading also delays the client's window updates, and thus the
-//! responses, and a client that gets no responses sends all its renewals again. Instead, a keep-alive stream is ended
-//! when its backlog is too long, and the client's next stream starts without a backlog.
+//! A backlog of lease renewals causes no such pause. A pause also delays the client's window updates, and thus the
+//! responses, and a client that gets no responses sends all its renewals again.
+//!
+//! Either kind of stream is ended when its backlog is too long. The client's next stream starts without a backlog.
 
 use super::pacing::Throttle;
 use crate::etcd::failure::{Failure, GONE, Result, TOO_FAR_AHEAD};
@@ -45,10 +48,11 @@ struct Shared {
 
 struct Queue {
     pieces: VecDeque<Vec<u8>>,
-    /// Covers the total size of `pieces`.
+    /// The memory reserved for `pieces`, which equals their total size.
     reservation: Reservation,
     /// The time at which the first piece reached the front of the queue.
     moved_ns: u64,
+    /// How the stream has ended, or `None` while it is open.
     end: Option<Result<()>>,
 }
 

@@ -23,7 +23,8 @@ pub(crate) const HAS_CHECKSUM: u16 = 1;
 /// for every header, and the checksum need not be computed again.
 const FLAG_IN_CHECKSUM: u32 = {
     const POLYNOMIAL: u32 = 0x82f6_3b78;
-    // The flag is the first bit of the last 10 bytes that the header's checksum covers.
+    // The flag is the first bit of the last 10 bytes that the header's checksum covers. So compute the CRC of those 80
+    // bits, with only that bit set.
     let (mut sum, mut bits_left) = (1, 10 * 8);
     while bits_left > 0 {
         sum = (sum >> 1) ^ (POLYNOMIAL * (sum & 1));

@@ -123,7 +123,8 @@ codes! {
         /// The request names its session by an attachment (a number that is local to a connection), but no session has
         /// that number on this connection.
         UnknownAttachment = 11, "unknown attachment";
-        /// The client has already opened a session with a higher attempt number.
+        /// The client has already opened a session with a higher attempt number. For a session that stands for an
+        /// idempotency key, the code means that the key is in use for a different command.
         AttemptTooLow = 12, "a later attempt has replaced this one";
         /// A limit on the number of sessions is reached, for example that of the group or of the connection.
         TooManySessions = 13, "too many sessions";

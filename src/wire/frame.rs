@@ -32,6 +32,7 @@ pub(crate) struct Header {
     pub(crate) kind: U16,
     pub(crate) flags: U16,
     pub(crate) request: U64,
+    /// The checksum of the fields above.
     pub(crate) crc: U32,
     pub(crate) body_crc: U32,
 }
@@ -76,6 +77,7 @@ pub fn header(kind: impl Into<AnyKind>, request: u64, body_bytes: usize) -> [u8;
 #[derive(Debug)]
 pub struct FrameWriter<'a> {
     out: &'a mut Vec<u8>,
+    /// The offset of the frame's header in `out`.
     start: usize,
     kind: AnyKind,
     request: u64,

@@ -102,8 +102,8 @@ pub struct Hello {
     pub frame_bytes_max: u32,
 }
 
-/// The counters in a node's hello that help to distinguish the node from a copy of its data directory. A copy may have
-/// lower or higher counts. Clients and operators send zeros.
+/// The counters in a node's hello. They help to distinguish the node from a copy of its data directory, whose counts
+/// may be lower or higher. Clients and operators send zeros.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counts {
@@ -289,10 +289,13 @@ impl Hello {
     }
 
     /// Returns whether the two sides exchange their node tables (their lists of the cluster's nodes) before the
-    /// connection is closed with `refusal`.
+    /// connection is closed with `refusal`. See [`crate::peer::NodeWord`].
     ///
-    /// They do so if the sender is the first shard of a node in the cluster `own`, it supports node tables, and one
-    /// side does not expect the other. See [`crate::peer::NodeWord`].
+    /// They do so if all of these hold:
+    ///
+    /// * The refusal is `UnknownPeer` or `OtherNode`, so one side may have an outdated table.
+    /// * The sender is the first shard of a node in the cluster `own`.
+    /// * The sender supports node tables.
     #[must_use]
     pub fn is_introduced(&self, own: ClusterId, refusal: Code) -> bool {
         matches!(refusal, Code::UnknownPeer | Code::OtherNode)

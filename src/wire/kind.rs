@@ -157,11 +157,11 @@ kinds! {
 
         /// Asks a node for its identity (`admin::NodeInfo`).
         NodeInfo = 0x0401, ClientOrOperator;
-        /// Forms a cluster (`admin::Bootstrap`).
+        /// Forms a cluster (`admin::Bootstrap`), or reserves a node for that (`admin::Claim`).
         Bootstrap = 0x0402, Operator;
         /// Creates a keyspace (`admin::KeyspaceCreate`).
         KeyspaceCreate = 0x0403, Operator;
-        /// Lists keyspaces (`admin::KeyspaceList`).
+        /// Lists keyspaces (`admin::KeyspaceListRequest`), or describes one (`admin::KeyspaceDetailsRequest`).
         KeyspaceList = 0x0404, Operator;
         /// Asks for the state of a node and its replicas (`admin::StatusRequest`).
         Status = 0x0405, Operator;
@@ -213,7 +213,8 @@ kinds! {
         ChangeList = 0x0419, Operator;
         /// Reads or changes the cluster's settings (`admin::SettingsRequest`). Since protocol 6.
         Settings = 0x041A, Operator;
-        /// Asks for the timeouts that a node uses (`admin::TimingRequest`). Since protocol 7.
+        /// Asks for the timeouts that a node uses (`admin::TimingRequest`). Since protocol 7. Also carries
+        /// `admin::IoRequest`.
         Timing = 0x041B, Operator;
         /// Compares the terms in the logs of two replicas, to detect divergence (`peer`). Since rules version 6.
         PeerLineage = 0x011A, Peer;
@@ -263,8 +264,8 @@ kinds! {
         Security = 0x0443, Operator;
         /// Carries records for the audit trail (`admin::audit::AuditAppend`). Since rules version 10.
         PeerAudit = 0x011C, Peer;
-        /// Reads or updates a node's counts of how often data directories have moved (`admin::MovesConfirm`). Since
-        /// protocol 11.
+        /// Reads or updates a node's counts of how many times data directories have moved (`admin::MovesConfirm`).
+        /// Since protocol 11.
         MovesConfirm = 0x0444, Operator;
         /// Asks which nodes a node hears from, and which of its groups are changing voters (`admin::QuorumsRequest`).
         /// Since protocol 11.
@@ -272,7 +273,8 @@ kinds! {
         /// One step of a backup that captures all groups at the same instant (`admin::backup::HoldStep`). Since
         /// protocol 11.
         HoldStep = 0x0446, Operator;
-        /// Asks how much memory and disk space a node uses (`admin::UsageRequest`). Since protocol 11.
+        /// Asks how much memory and disk space a node uses (`admin::UsageRequest`). Since protocol 11. Also carries
+        /// `admin::TuningRequest`.
         Usage = 0x0447, Operator;
         /// Reads or changes the options of a group (`admin::OptionsRequest`). Since protocol 11.
         Options = 0x0448, Operator;
@@ -286,7 +288,7 @@ kinds! {
         /// Asks for the last backup of each keyspace (`admin::backup_times::BackupTimesRequest`). Since protocol 11.
         BackupTimes = 0x044C, Operator;
         /// Asks for a node's text log, its settings and facts about its host (`admin::diagnosis::DiagnosisRequest`).
-        /// Since protocol 11.
+        /// Since protocol 11. Also carries `admin::ServicesRequest` and `admin::ServiceStateRequest`.
         Diagnosis = 0x044D, Operator;
         /// A dummy, with which the tests of this crate exercise the handling of added kinds.
         #[cfg(test)]
@@ -309,7 +311,7 @@ impl AnyKind {
         self as u16
     }
 
-    /// Returns the error for a decoder that gets a frame of this kind, but handles the frames of a different sender.
+    /// Returns the error for a decoder that does not handle frames of this kind.
     pub(crate) fn unexpected(self) -> WireError {
         bad_number(self.number())
     }

@@ -59,7 +59,8 @@ pub enum Refusal {
     BadRequest,
     /// The session is not bound to this connection. Attach it again.
     UnknownAttachment,
-    /// The client has already opened a session with a higher attempt number.
+    /// The client has already opened a session with a higher attempt number. For a session that stands for an
+    /// idempotency key, the refusal means that the key is in use for a different command.
     AttemptTooLow,
     /// A limit on the number of sessions is reached.
     TooManySessions,

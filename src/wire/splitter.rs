@@ -142,7 +142,9 @@ pub struct Splitter {
     frame_bytes_max: usize,
     /// The offset of the next frame in the received bytes.
     at: u64,
+    /// Whether a `FrameError` has occurred, after which no more frames are returned.
     broken: bool,
+    /// Whether `trust` was called.
     is_trusted: bool,
 }
 
@@ -167,7 +169,8 @@ impl Splitter {
     }
 
     /// Makes the splitter reserve memory for a whole frame as soon as it knows the length, which saves copies. Call
-    /// this only if the sender is a node, because an untrusted sender could claim memory with a header alone.
+    /// this only if the sender is a node: on a client's link to a server, or between two nodes. An untrusted sender
+    /// could claim memory with a header alone.
     pub const fn trust(&mut self) {
         self.is_trusted = true;
     }
@@ -259,10 +262,14 @@ type CompletedFrame<'a, K> = (ValidHeader<K>, &'a [u8]);
 /// An iterator over the frames that one piece of received bytes contains or completes, in order.
 #[derive(Debug)]
 pub struct Frames<'a, K = FrameKind> {
+    /// The frame that began in an earlier piece, or the error in its header. It is returned first.
     first: Option<Result<CompletedFrame<'a, K>, FrameError>>,
+    /// The bytes of the piece that have not been split yet.
     rest: &'a [u8],
+    /// The splitter's buffer, which receives an incomplete frame at the end of the piece.
     partial: &'a mut Vec<u8>,
     frame_bytes_max: usize,
+    /// The offset of the next frame in the received bytes.
     at: &'a mut u64,
     broken: &'a mut bool,
 }

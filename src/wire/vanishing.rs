@@ -5,13 +5,14 @@
 
 use core::time::Duration;
 
-/// The value of `TCP_USER_TIMEOUT` for every connection. If the other side acknowledges nothing for this long, the
-/// kernel closes the connection, and operations on the socket fail with `ETIMEDOUT` (tcp(7)). The same happens if the
-/// other side acknowledges everything but reads nothing, for example because its process is suspended.
+/// The value of `TCP_USER_TIMEOUT` for connections to and between nodes. If the other side acknowledges nothing for
+/// this long, the kernel closes the connection, and operations on the socket usually fail with `ETIMEDOUT` (tcp(7)).
+/// The same happens if the other side stops reading until its receive buffer is full, for example because its process
+/// is suspended.
 ///
-/// With this option, the kernel also closes an idle connection if nothing has arrived for this long and at least one
-/// keep-alive probe is unanswered, regardless of the number of probes. So the limit applies to both busy and idle
-/// connections. A half-open connection remains for at most this long plus one [`KEEPALIVE_INTERVAL`].
+/// The limit also applies to idle connections. The kernel closes one if nothing has arrived for this long and at least
+/// one keep-alive probe is unanswered. So a half-open connection remains for at most this long plus one
+/// [`KEEPALIVE_INTERVAL`].
 pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(5);
 
 /// The time after which an idle connection is probed (`TCP_KEEPIDLE`, with `SO_KEEPALIVE`).

@@ -8,7 +8,7 @@ use std::fmt;
 /// I/O.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IoRequest {
-    /// Distinguishes this request from the empty `TimingRequest`, which uses the same kind of frame.
+    /// A dummy byte. It distinguishes this request from the empty `TimingRequest`, which uses the same kind of frame.
     mark: u8,
 }
 

@@ -37,8 +37,8 @@ pub struct KeptReport {
     pub is_stopped: bool,
     /// The index of the last entry that the machine has applied.
     pub applied: Index,
-    /// The indexes of kept entries that the replica cannot read, and that no other member has sent to it. Only the
-    /// first such entries are listed.
+    /// The indexes of kept entries that the replica cannot read, and that no other member has sent to it. The list has
+    /// a maximum length: see `may_lack_more`.
     pub lost: Vec<Index>,
     /// Whether `lost` has reached its maximum length, so that more entries may be lost.
     pub may_lack_more: bool,
@@ -46,8 +46,7 @@ pub struct KeptReport {
     pub held: Vec<Index>,
     /// The number of bytes that the shard's log has written for all groups, since the process started.
     pub written_bytes: u64,
-    /// The part of `written_bytes` that consists of kept entries, which were copied in order to free their old
-    /// segments.
+    /// The part of `written_bytes` that the log wrote when it copied kept entries out of old segment files.
     pub copied_bytes: u64,
 }
 
@@ -75,7 +74,7 @@ pub struct LogsRequest;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LogsReport {
-    /// The shards that refuse commands because their log or their memory is full, or that did so recently.
+    /// The shards that refuse commands, or recently refused them, because their log or their memory was full.
     pub lately_full: Vec<ShardId>,
     /// The names of the machines in the node's binary whose newest version keeps entries.
     pub keeping_machines: Vec<String>,

@@ -2,11 +2,13 @@
 //! table.
 //!
 //! The table has a row for each data directory that has belonged to the cluster. A directory is identified by its
-//! *incarnation*. Group 0 (the metadata group) owns the table. A *forced recovery* of group 0, in which it continues
-//! without its quorum, can lose recent rows, so the files also retain the rows from before a recovery.
+//! *incarnation*. Group 0 (the metadata group) owns the table.
 //!
-//! The files exist once the nodes differ from those with which the cluster was formed. A node that has lost both files
-//! gets the table back from group 0 or from another node.
+//! In a *forced recovery*, an operator lets group 0 continue without its quorum. That can lose recent rows, so the
+//! files also retain the rows from before a recovery.
+//!
+//! The files are first written when the cluster's nodes change. A node that has lost both files gets the table back
+//! from group 0 or from another node.
 
 use super::moves::MoveCounts;
 use super::node_table::{NodeAddress, NodeEnd, NodeRow, NodeTable};
@@ -20,16 +22,16 @@ const FORMER_ROWS_MAX: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeptNodes {
-    /// The newest node table that the node has seen. It has no rows as long as the nodes follow from the cluster's
-    /// initial configuration and the recorded replacements (`system::Places`).
+    /// The newest node table that the node has seen. It is empty as long as the nodes can be derived from the cluster's
+    /// initial configuration and its recorded node replacements (`system::Places`).
     pub table: NodeTable,
-    /// The rows that a forced recovery of group 0 has dropped from the table, and may still merge back. Of these rows,
-    /// the node acts only on its own, if that says that the node is gone.
+    /// The rows that a forced recovery of group 0 has dropped from the table, and may still merge back. If this node's
+    /// own row is among them and says that the node is gone, the node obeys it. It does not act on the other rows.
     pub former: Vec<NodeRow>,
-    /// New addresses from an operator that the table does not have yet.
+    /// The new node addresses that an operator has given to this node, and that are not in the table yet.
     pub addresses: Vec<NodeAddress>,
-    /// The counts of the moves to new addresses that data directories have confirmed. They are encoded after the other
-    /// fields, and only if there are any.
+    /// How many times each data directory is confirmed to have moved to a new address. These counts are encoded after
+    /// the other fields, and only if there are any.
     #[serde(skip)]
     pub moves: MoveCounts,
 }
@@ -63,9 +65,11 @@ impl KeptNodes {
         self.table.row_of(incarnation).or_else(former)?.end
     }
 
-    /// Marks this node's own former row as `Forgotten` if a forced recovery has dropped that row, and the cluster has
-    /// continued without the node. `own` is the node's data directory, and `promised` is the greatest ballot (the id of
-    /// a recovery) that the node has promised to obey.
+    /// Marks this node's row in `former` as `Forgotten` if a forced recovery has dropped that row, and the cluster has
+    /// continued without the node.
+    ///
+    /// `own` is the id of the node's data directory. Recoveries are numbered by *ballots*, and `promised` is the
+    /// greatest ballot that the node has promised to obey.
     ///
     /// A missing row is not enough evidence, for two reasons:
     ///

@@ -80,8 +80,8 @@ pub struct Keyspace {
 pub struct KeyspaceDelete {
     /// The name of the keyspace.
     pub name: String,
-    /// The [`Keyspace::created`] of the keyspace. It keeps a repeated request from deleting a later keyspace with the
-    /// same name.
+    /// The index at which the keyspace was created ([`Keyspace::created`]). It keeps a repeated request from deleting a
+    /// later keyspace with the same name.
     pub created: Index,
 }
 
@@ -92,7 +92,7 @@ pub enum KeyspaceDeleted {
     Deleted(Keyspace),
     /// The keyspace does not exist, perhaps because an earlier request has deleted it.
     Gone,
-    /// Nothing was deleted, because deletion requires these rules (this cluster version) to be in force.
+    /// Nothing was deleted, because the cluster version is too old. The value is the version that is required.
     RulesNeeded(Rules),
 }
 

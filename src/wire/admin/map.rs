@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapRequest;
 
-/// The cluster map: everything that a client needs to reach the right shard of the right node.
+/// The cluster map, which tells a client where to send the requests for each group.
 ///
 /// The encoding of this struct and its parts is fixed. New fields go into [`ClusterMap`](super::ClusterMap).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub struct MapNode {
     pub incarnation: Incarnation,
     /// The node's main address, as `host:port`.
     pub address: String,
-    /// The number of the node's shards, or 0 if it is not known.
+    /// The number of the node's shards (one event loop for each core that it uses), or 0 if it is not known.
     pub shards: u16,
     /// The port of each shard, in order. Empty if only the port of `address` is open.
     pub shard_ports: Vec<u16>,
@@ -65,7 +65,8 @@ impl MapNode {
 pub struct MapGroup {
     /// The id of the group.
     pub group: GroupId,
-    /// The number of forced recoveries of the group, in which an operator let it continue without its quorum.
+    /// The number of forced recoveries of the group, in which an operator let it continue without its quorum. It is
+    /// unrelated to `MapNode::incarnation`.
     pub incarnation: u32,
     /// The nodes that have a replica of the group, in ascending order.
     pub members: Vec<NodeId>,

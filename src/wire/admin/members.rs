@@ -1,5 +1,6 @@
 //! Defines the request that replaces a replica of a Raft group by a new replica on the same node, for example because
-//! the old one is lost or damaged. The new replica catches up with the leader, and then gets the old replica's vote.
+//! the old one is lost or damaged. The new replica catches up with the leader, and then becomes a voter in place of the
+//! old one.
 
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
 use serde::{Deserialize, Serialize};
@@ -85,7 +86,8 @@ pub enum ReplaceRefusal {
     },
     /// Another membership change of the group is in progress.
     ChangeUnderWay,
-    /// The replacement requires these rules (this cluster version) to be in force. Finalize the upgrade first.
+    /// The cluster version is too old for a replacement. The value is the version that is required. Finalize the
+    /// upgrade first.
     RulesNeeded(Rules),
     /// The group has used up all replica numbers, or has too many members.
     TooManyMembers,

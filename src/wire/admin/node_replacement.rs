@@ -1,5 +1,5 @@
-//! Defines the requests that replace a node whose data directory is lost by a *blank* node, which belongs to no cluster
-//! yet. The new node keeps the number of the lost one.
+//! Defines the requests that replace a node whose data directory is lost. The replacement is a *blank* node, which
+//! belongs to no cluster yet. It takes over the number of the lost node.
 //!
 //! The operator's command sends two requests:
 //!
@@ -63,7 +63,8 @@ pub enum NodeReplaced {
     },
     /// The cluster has no such node, or has recorded a different data directory for it.
     NoSuchNode,
-    /// The replacement requires these rules (this cluster version) to be in force. Finalize the upgrade first.
+    /// The cluster version is too old for a replacement. The value is the version that is required. Finalize the
+    /// upgrade first.
     RulesNeeded(Rules),
     /// The old node is not lost: it is connected to the leader of group 0, or is that leader itself.
     Connected,

@@ -28,9 +28,10 @@ pub struct KnownNodes {
     pub cluster: ClusterId,
     /// The id of the node's data directory.
     pub incarnation: Incarnation,
-    /// The node's copy of the node table, with the addresses to which it really connects.
+    /// The node's copy of the node table. Its addresses include the overrides from `AddressesSet`.
     pub table: NodeTable,
-    /// The rows that the node's copy had before a forced recovery of group 0, and that the recovered table lacks.
+    /// The rows that the node's copy had before an operator recovered group 0 by force, and that the recovered table
+    /// lacks.
     pub former: Vec<NodeRow>,
     /// The newest rules (cluster version) that the node's binary supports.
     pub rules_newest: Rules,

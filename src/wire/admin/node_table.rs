@@ -9,6 +9,8 @@
 //!      └──────────┴────────────┴──> Leaving ──> Gone      a dead node goes from any state to Gone
 //! ```
 //!
+//! `NodeChange::Undrain` also returns a `Leaving` node to `Active`.
+//!
 //! In a *forced recovery*, an operator lets groups continue without their quorums, and *gives up* the nodes that are
 //! lost.
 
@@ -268,7 +270,8 @@ pub enum NodeChange {
         /// The node's failure zone, or an empty string for none.
         zone: String,
     },
-    /// Makes a joining node `Active`, once it has its replica of group 0.
+    /// Makes a joining node `Active`, once it has its replica of group 0. The leader of group 0 refuses this change
+    /// from an operator.
     Activate(Incarnation),
     /// Sets the failure zone of a node. An empty string means no zone.
     Zone(Incarnation, String),
@@ -280,11 +283,12 @@ pub enum NodeChange {
     Undrain(Incarnation),
     /// Makes a node `Leaving`, so that it hands over its replicas.
     Leave(Incarnation),
-    /// Makes a leaving node `Gone`, once it has handed over its replicas.
+    /// Makes a leaving node `Gone`, once it has handed over its replicas. The leader of group 0 refuses this change
+    /// from an operator.
     Release(Incarnation),
     /// Makes a dead node `Gone`.
     Remove(Incarnation),
-    /// Merges the rows that the surviving nodes know into the table after a forced recovery, and gives up the lost
+    /// Repairs the table after a forced recovery: adds the rows that the surviving nodes know, and gives up the lost
     /// nodes.
     Merge {
         /// The rows from the surviving nodes' copies of the table.
@@ -300,7 +304,7 @@ pub enum NodeChange {
 pub enum NodeRefusal {
     /// The table has no row for the data directory.
     NoSuchNode,
-    /// The state of this row does not allow the change.
+    /// The node is in a state that does not allow the change. The value is its row.
     State(NodeRow),
     /// The node in this row already has the address.
     AddressTaken(NodeRow),
@@ -308,7 +312,7 @@ pub enum NodeRefusal {
     MovedMeanwhile(NodeRow),
     /// The cluster already has [`CLUSTER_NODES_MAX`] nodes, or has used up all node numbers.
     Full,
-    /// No other node would remain.
+    /// No node would remain in the cluster. For a `Leave`, nodes that are already leaving do not count as remaining.
     LastNode,
     /// The node's replicas cannot be moved to other nodes, for the given reason.
     Groups(ChangeRefusal),

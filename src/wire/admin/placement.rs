@@ -3,11 +3,11 @@
 //! A group's *placement* has two parts. The *wanted* members are the nodes on which the group should have replicas. The
 //! *actual* members are those that the group's leader last reported.
 //!
-//! The leader of group 0 makes all decisions, and writes their results into these commands. Applying a command only
-//! stores them. So the placement algorithm can be improved without a new cluster version (new *rules*).
+//! The leader of group 0 chooses the wanted members, and writes its choice into these commands. Applying a command only
+//! stores the choice. So the placement algorithm can be improved without a new cluster version.
 //!
 //! A *forced recovery* lets a group continue without its quorum, and changes its members. Each recovery has a unique
-//! number, its *ballot*, and a group's *history* lists its recoveries.
+//! number, its *ballot*. A group's *history* is the list of its recoveries.
 
 use super::changes::{Cause, Members};
 use super::keyspace::KeyspaceCreated;
@@ -20,8 +20,8 @@ use margay_types::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Returns the ballot of the last forced recovery in `history`, or the default ballot if there was none. A history has
-/// a greater last ballot than each of its prefixes.
+/// Returns the ballot of the last forced recovery in `history`, or the default ballot if there was none. Each further
+/// recovery of a group has a greater ballot.
 #[must_use]
 pub fn last_ballot(history: &History) -> Ballot {
     let last = history.recoveries().last();
@@ -35,7 +35,7 @@ pub struct Wanted {
     /// The index of the entry of group 0 that last changed the wanted members. In an `Edit::Want`, it is the index that
     /// the leader saw when it made the edit.
     pub at: Index,
-    /// The last ballots of group 0 and of the group at the time when the members were chosen.
+    /// The last ballots of group 0 and of this group, in that order, when the members were chosen.
     ///
     /// If this is `None`, or if either group has been recovered since, the choice may be out of date. The group is then
     /// asked for its actual members before any replica moves.
@@ -47,7 +47,7 @@ pub struct Wanted {
     pub counts: (u16, u16),
     /// The nodes whose data directory was replaced, so that their old replicas are lost.
     pub renew: Vec<NodeId>,
-    /// Whether the group has yet to report that it has these members.
+    /// Whether the change is still in progress: the group has not yet reported that it has these members.
     pub is_open: bool,
     /// The data for cancelling the current change: its cause, and the `members` and `counts` that were wanted before
     /// it.
@@ -170,8 +170,9 @@ pub enum Edit {
     Note(Actual),
     /// Records that the group has reached its wanted members. The edit is ignored unless the index equals `Wanted::at`.
     Close(Index),
-    /// Stores the configuration that the group has reported, even if it has a lower rank than the stored one. Used when
-    /// forced recoveries have forked the group's history, and the fork of the stored configuration has ended.
+    /// Stores the configuration that the group has reported, even if it has a lower rank than the stored one. This is
+    /// needed when forced recoveries have forked the group's history, and the stored configuration belongs to the fork
+    /// that has ended.
     Reset(Actual),
     /// Sets or removes the group's entry in [`Policies::replica_targets`]. Requires rules (cluster version) 13.
     ReplicaTarget(Option<u16>),
@@ -205,8 +206,12 @@ impl SystemCommand for SettingPut {
 pub struct PlacementsRead {
     /// The groups whose placements are requested.
     pub groups: Vec<GroupId>,
-    /// `None` requests only `groups`. Otherwise, this is the last [`PlacementList::reshaped`] that the requester has
-    /// seen, if any. Unless that is still current, the answer has the placements of all groups.
+    /// Selects the groups in the answer:
+    ///
+    /// * `None`: only `groups`.
+    /// * `Some(None)`: all groups.
+    /// * `Some(Some(index))`: only `groups` if [`PlacementList::reshaped`] still equals `index`, and otherwise all
+    ///   groups.
     pub reshaped: Option<Option<Index>>,
 }
 

@@ -11,8 +11,8 @@
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules, Term};
 use serde::{Deserialize, Serialize};
 
-/// A request for one step of a forced recovery, in the older form that has no ballot. It inspects or changes a node's
-/// replica of a group.
+/// A request for one step of a forced recovery. It inspects or changes a node's replica of a group. This is the older
+/// form of the request, which does not guard against concurrent recoveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaRecover {
     /// The group of the replica.
@@ -71,7 +71,7 @@ pub enum ReplicaRecovered {
     TooDamaged,
     /// The group cannot continue with this replica, because it has no vote and may lack any part of the log.
     NoVote,
-    /// A forced recovery requires these rules (this cluster version) to be in force.
+    /// The cluster version is too old for a forced recovery. The value is the version that is required.
     RulesNeeded(Rules),
 }
 

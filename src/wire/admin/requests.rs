@@ -61,8 +61,8 @@ use serde::de::DeserializeOwned;
 
 /// An operator's request, with the kind of its frame and the type of its answer.
 pub trait Request: Serialize + DeserializeOwned {
-    /// The kind of frame that carries the request. `FrameKind` lacks the kinds that later protocol versions have added.
-    /// For a request of such a kind, using this constant is a compile error, so use `ANY_KIND`.
+    /// The kind of frame that carries the request. Using this constant is a compile error if the kind was added after
+    /// `FrameKind` was frozen. `ANY_KIND` has no such restriction.
     const KIND: FrameKind;
     /// The kind of frame that carries the request. Unlike `KIND`, this constant works for all requests.
     const ANY_KIND: AnyKind = Self::KIND.any();
@@ -218,7 +218,8 @@ impl Request for MapRequest {
     type Answer = Map;
 }
 
-/// A server decodes this request as an [`OperatorRequest::Map`] with the first additional field, which has the slots.
+/// A server decodes this request as an [`OperatorRequest::Map`] that asks for one additional field, the assignment of
+/// key slots to groups.
 impl Request for SlotMapRequest {
     const KIND: FrameKind = FrameKind::Map;
     type Answer = SlotMap;

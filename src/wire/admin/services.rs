@@ -1,12 +1,16 @@
 //! Defines the requests with which nodes and operators ask a node about its founding settings and its proxies.
 //!
-//! In a *founding*, blank nodes (which belong to no cluster yet) form a cluster without an operator. They use these
-//! requests to compare their settings, and to learn whether a cluster exists already.
+//! In a *founding*, nodes that belong to no cluster yet form one without an operator. They use these requests to
+//! compare their settings, and to learn whether a cluster exists already.
 //!
-//! A node can also run two proxies as child processes: a JSON *gateway*, and a *door*, which serves etcd's API. The
-//! door's data is in a keyspace, called its *store*. During a migration, a real etcd may still use the door's port on
-//! some hosts, and clients could then write to two different databases. So before a store opens for the first time, the
-//! nodes ask each other whether they have seen that port in use. A node that has seen it *objects* to the store.
+//! A node can also run two proxies as child processes:
+//!
+//! * The *gateway* serves a JSON API.
+//! * The *door* serves etcd's API. Its data is in a keyspace, called its *store*.
+//!
+//! During a migration, a real etcd may still use the door's port on some hosts, and clients could then write to two
+//! different databases. So before a store opens for the first time, the nodes ask each other whether they have seen
+//! that port in use. A node that has seen it *objects* to the store.
 
 use margay_types::{ClusterId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -14,7 +18,8 @@ use serde::{Deserialize, Serialize};
 /// Asks a node for its [`Services`]. Nodes before version 0.1.2 refuse the request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServicesRequest {
-    /// Distinguishes this request from the empty `DiagnosisRequest`, which uses the same kind of frame.
+    /// A dummy byte. It distinguishes this request from the empty `DiagnosisRequest`, which uses the same kind of
+    /// frame.
     mark: u8,
 }
 
@@ -40,8 +45,9 @@ pub struct Services {
 /// Asks a node for its [`ServiceState`]. Nodes before version 0.1.3 refuse the request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceStateRequest {
-    /// Distinguishes this request from the shorter ones that share its kind of frame.
+    /// A dummy byte. It helps to distinguish this request from the shorter ones that share its kind of frame.
     mark: u8,
+    /// The sender's cluster, if the request announces one.
     member_of: Option<ClusterId>,
 }
 
@@ -71,7 +77,8 @@ pub struct ServiceState {
     /// Whether the node has accepted connections for long enough that a member of an existing cluster would have
     /// contacted it.
     pub has_listened: bool,
-    /// A description of the cluster of the first member that contacted the node while the node belonged to no cluster.
+    /// A description of an existing cluster, if one of its members contacted this node while this node belonged to no
+    /// cluster. Only the first such contact is recorded.
     pub contacted_by: Option<String>,
     /// The keyspace that the node's door is configured to serve.
     pub door_keyspace: Option<String>,
@@ -79,11 +86,11 @@ pub struct ServiceState {
     pub opened_store: Option<GroupId>,
     /// An address of the door on which another program listens, or recently listened.
     pub taken_address: Option<String>,
-    /// The group of the newest store that existed while another program listened on an address of the door. That store
-    /// may lack the other program's data, so the door does not serve it.
+    /// The group of a store that the door refuses to serve, because it may lack another program's data. This is the
+    /// newest store that existed while such a program listened on an address of the door.
     pub refused_store: Option<GroupId>,
-    /// The group of a store that has not opened yet, and the nodes that have objected to opening it, as this node has
-    /// recorded them.
+    /// The objections that this node has recorded: the group of a store that has not opened yet, and the nodes that
+    /// object to opening it.
     pub recorded_objections: Option<(GroupId, Vec<NodeId>)>,
     /// The subcommands of the node's child processes that are serving clients: `etcd` or `gateway`.
     pub serving_children: Vec<String>,

@@ -67,7 +67,7 @@ pub struct SessionRow {
     /// The time since the client was last heard, or since an operator expired the session. Time during which the group
     /// has no leader does not count.
     pub silent_ms: u64,
-    /// The number of events whose acknowledgement by the client is not in the log yet.
+    /// The number of events that were published to the session, and that the log does not yet record as received.
     pub pending_events: u64,
     /// The number of command outputs that are retained, because the client may request them again.
     pub pending_outputs: u64,

@@ -39,6 +39,6 @@ pub enum SkipState {
     },
     /// The machine has stopped for the given reason, which a skip cannot fix.
     Stopped(String),
-    /// A skip requires these rules (this cluster version) to be in force in the group.
+    /// The group's cluster version is too old for a skip. The value is the version that is required.
     RulesNeeded(Rules),
 }

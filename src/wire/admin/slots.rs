@@ -5,8 +5,8 @@
 //!   key ── xxh3-64 of its bytes, mod 16,384 ──> slot ── Slots ──> group
 //! ```
 //!
-//! Group 0, the cluster's metadata group, stores the assignment of slots to groups. A keyspace that is not *spread* has
-//! all slots in its first group, and group 0 stores no assignment for it.
+//! A keyspace is *spread* if its slots are divided between its groups. Group 0, the cluster's metadata group, then
+//! stores the assignment. Any other keyspace has all slots in its first group, and needs no stored assignment.
 
 use super::keyspace::{KeyspaceCreate, KeyspaceCreated};
 use super::map::Map;
@@ -146,7 +146,8 @@ pub enum Spread {
 pub enum SpreadCreated {
     /// The same answer as for the creation of a keyspace that is not spread.
     Answered(KeyspaceCreated),
-    /// Slots require these rules (this cluster version) to be in force. `margay upgrade finalize` raises the rules.
+    /// The cluster version is too old for slots. The value is the version that is required. `margay upgrade finalize`
+    /// raises the version.
     RulesNeeded(Rules),
 }
 

@@ -74,7 +74,8 @@ pub struct ShardStatus {
 pub enum SpaceMark {
     /// The log has enough free space.
     Free,
-    /// The log has reached its soft limit. A leader refuses ordinary commands when a quorum has reached this limit.
+    /// The log has reached its soft limit. A leader refuses ordinary commands if its own log is this full, or if the
+    /// members that still have space are not a quorum.
     Soft,
     /// The log has reached its hard limit, at which followers refuse appends.
     Hard,
@@ -83,10 +84,10 @@ pub enum SpaceMark {
 /// Whether completed writes are known to be durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Durability {
-    /// Writes are durable: each is forced to the medium, or is followed by a flush that the node's disk probe has
-    /// observed.
+    /// Writes are durable. Either each write is forced to the medium, or the node has measured that its flushes reach
+    /// the disk.
     Proven,
-    /// The node's disk probe could not confirm that writes are durable.
+    /// The node's measurement of its disk could not confirm that writes are durable.
     Unproven,
     /// Writes are not durable, because the data is only in memory.
     Memory,
@@ -109,7 +110,7 @@ pub struct IoSettings {
 
 impl IoSettings {
     /// The value of `sync` for a device that reports a write-through cache. The kernel sends no flush to such a device,
-    /// so a probe cannot observe one.
+    /// so the node cannot measure one.
     pub const WRITES_THROUGH: &'static str =
         "O_DIRECT RWF_DSYNC, write-through by the device's word";
     /// The value of `sync` for a file system that is mounted so that it sends no flushes.
@@ -122,7 +123,7 @@ impl IoSettings {
 pub enum MemberType {
     /// The member has a copy of the data, and votes.
     Active,
-    /// The member has a copy of the data, but does not vote.
+    /// The member does not vote. It is either a permanent non-voter, or a learner that is still catching up.
     Passive,
     /// The member is known, but has no copy of the data. A node of this version never reports this type.
     Reserve,
@@ -131,8 +132,11 @@ pub enum MemberType {
 /// The current Raft role of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaRole {
-    /// The replica's state machine has stopped, or the replica is fenced or split. A fenced replica may have lost votes
-    /// or entries, and a split replica has a log that has diverged.
+    /// The replica is out of service, for one of these reasons:
+    ///
+    /// * Its state machine has stopped.
+    /// * It is *fenced*: it may have lost votes or entries.
+    /// * It is *split*: its log has diverged from the group's.
     Inactive,
     /// The replica receives entries from a leader, and does not vote.
     Passive,

@@ -84,7 +84,7 @@ impl SystemCommand for NodeReport {
     type Output = ();
 }
 
-/// A command that creates a keyspace, and records all settings with which its groups start.
+/// A command that creates ("founds") a keyspace, and records all settings with which its groups start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceFound {
     /// The request of the user.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// Asks a node for its [`TuningReport`]. Nodes before version 0.1.2 refuse the request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TuningRequest {
-    /// Distinguishes this request from the empty `UsageRequest`, which uses the same kind of frame.
+    /// A dummy byte. It distinguishes this request from the empty `UsageRequest`, which uses the same kind of frame.
     mark: u8,
 }
 
@@ -30,7 +30,7 @@ pub struct CommandTimes {
     /// The time from the append to the log until the write of the batch began.
     pub batch_ns: u64,
     /// The part of `batch_ns` during which the settings `disk.iops`, `disk.bandwidth` or `log.write_interval_us`
-    /// delayed the write. During the remainder, the device was busy with earlier writes.
+    /// delayed the write. For the rest of `batch_ns`, the device was busy with earlier writes.
     pub paced_ns: u64,
     /// The time from the start of the write until the batch was durable, or until the followers had committed the
     /// command without the leader.

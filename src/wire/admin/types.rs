@@ -1,9 +1,12 @@
 //! Defines the request that reports the serialised types of the custom state machines in a node's binary.
 //!
 //! A new binary whose types differ from the old ones could misread stored data. So each group records the *shape* of
-//! its machine, which is a description of those types, and refuses a binary with an incompatible shape. Groups adopt a
-//! new shape once it is *in force*. That happens when an operator finalizes an upgrade after all nodes have offered the
-//! shape, or when the machine's first keyspace is created.
+//! its machine, which is a description of those types, and refuses a binary with an incompatible shape.
+//!
+//! Groups adopt a new shape once it is *in force*. A shape comes into force in two ways:
+//!
+//! * An operator finalizes an upgrade after all nodes have offered the shape.
+//! * The machine's first keyspace is created.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,8 +30,8 @@ pub struct MachineTypes {
     pub flaws: Vec<String>,
     /// The flaws that prevent the cluster from upgrading the machine to `version`.
     pub obstacles: Vec<String>,
-    /// The name that stands for this shape in a [`Raise`](super::Raise). Raising this name to version 1 puts the shape
-    /// in force, so that groups may use it.
+    /// A name that identifies this shape. To put the shape in force, a [`Raise`](super::Raise) lists this name like the
+    /// name of a machine, with version 1.
     pub fingerprint: String,
     /// Whether the shape is in force.
     pub is_in_force: bool,

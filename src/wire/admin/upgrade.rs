@@ -1,8 +1,10 @@
 //! Defines the request that reports the versions of a node, and that finalizes an upgrade.
 //!
-//! During a rolling upgrade, nodes run different binaries. So the cluster keeps its old behaviour until an operator
-//! *raises* the versions that are *in force*. There are two kinds of versions: the *rules*, which are the version of
-//! Margay's own behaviour and formats, and the version of each state machine.
+//! During a rolling upgrade, nodes run different binaries. So the cluster keeps behaving according to the old versions,
+//! which are said to be *in force*, until an operator *raises* them. There are two kinds of versions:
+//!
+//! * The *rules* (the cluster version) cover Margay's own behaviour and formats.
+//! * Each state machine has its own version.
 
 use margay_types::{NodeId, Rules};
 use serde::{Deserialize, Serialize};

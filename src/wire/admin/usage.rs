@@ -33,7 +33,7 @@ pub struct GroupUsage {
     /// The size of the state, as the state machine reports it. If the machine reports none, this is the size at the
     /// last checkpoint (snapshot).
     pub state_bytes: u64,
-    /// The percentage that is used of the limit to which the machine is closest. `None` if it has no limit.
+    /// How full the state machine is, as a percentage of its nearest limit. `None` if it has no limit.
     pub percent: Option<u16>,
     /// A hash of the machine's options, which is equal for groups with the same options.
     pub options_hash: u32,

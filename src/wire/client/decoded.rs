@@ -33,7 +33,7 @@ pub enum ClientRequest<'a> {
     KeepAlive(&'a [u8]),
     /// Closes a session.
     Close(Close),
-    /// A keep-alive for one session that is answered only after an applied log entry has refreshed the session.
+    /// A keep-alive for one session. It is answered only after an applied log entry has refreshed the session.
     Renew(Renew),
     /// Binds a session to this connection for queries and events. Followers accept this request too.
     ReaderAttach(Attach),

@@ -85,8 +85,8 @@ pub fn event(body: &[u8]) -> Result<Event<'_>, WireError> {
 pub struct Listen {
     /// The session's number on this connection.
     pub attachment: Attachment,
-    /// A number that the client increases each time that it chooses a connection for the session's events. Each such
-    /// choice is a *binding*. Events are sent through the binding with the greatest number.
+    /// The number of the current *binding*, which is the client's choice of a connection for the session's events. The
+    /// client increases the number with each new choice. Events are sent through the binding with the greatest number.
     pub binding: u32,
     /// The number of the last event that the client has received. A new binding continues after that event.
     pub received: u64,

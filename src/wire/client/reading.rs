@@ -43,8 +43,8 @@ pub struct Renew {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Receipt {
-    /// The session's attachment on the connection to the leader, the last event that the session has received, and its
-    /// binding number. The client increases the binding number each time that it chooses a connection for the events.
+    /// The session's attachment on the connection to the leader, its binding number, and the last event that it has
+    /// received. `Listen` describes these fields.
     pub listen: Listen,
     /// The index of the last log entry whose events the session may have lost.
     pub lost: Index,

@@ -42,6 +42,8 @@ pub struct Open {
     pub client: ClientId,
     /// A number that the client increases each time that it wants a new session in this group. A retry repeats the
     /// number.
+    ///
+    /// If the session stands for an idempotency key, the field holds a marked hash of the command instead.
     pub attempt: u64,
     /// The Raft group.
     pub group: GroupId,
@@ -74,8 +76,8 @@ pub struct Command<'a> {
     pub payload: &'a [u8],
 }
 
-/// A command without a session (the command level `None`). It is not ordered with other commands, and may be applied
-/// twice.
+/// A command without a session. It is not ordered with other commands, and may be applied twice. Clients use it for
+/// commands whose consistency level is `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LooseCommand<'a> {
     /// The Raft group.

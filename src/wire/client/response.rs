@@ -71,8 +71,7 @@ pub struct Attached {
     /// The group's recovery number, which changes when an operator lets the group continue without its quorum.
     pub incarnation: u32,
     /// The maximum number of unacknowledged commands. The leader admits this many sequence numbers, starting at the
-    /// first command whose output the client has not acknowledged (`acknowledged_below`). The window is 0 in the
-    /// response to a `ReaderAttach`.
+    /// first command whose output the client has not acknowledged. The window is 0 in the response to a `ReaderAttach`.
     pub window: u32,
 }
 
@@ -220,8 +219,8 @@ pub fn write_refusal(out: &mut Vec<u8>, request: u64, head: ResponseHead, refusa
     frame.finish();
 }
 
-/// Appends a refusal with a code that exists only in `AnyCode`, and therefore has no [`Refusal`]. The decoder
-/// [`response`] ignores the `detail` of such a code.
+/// Appends a refusal with a code that was added after `Code` was frozen. Such a code exists only in `AnyCode`, and has
+/// no [`Refusal`]. The decoder [`response`] ignores its `detail`.
 pub fn write_code(
     out: &mut Vec<u8>,
     request: u64,

@@ -25,6 +25,7 @@ pub const APPEND_HEAD_BYTES: usize = size_of::<AppendHead>();
 
 const WHAT: &str = "append head";
 
+/// The flag that allows the frame to contain fewer records than `last` implies.
 const MAY_SHORTEN: u32 = 1;
 
 const _: () = assert!(APPEND_HEAD_BYTES == 64, "records start at a multiple of 8");

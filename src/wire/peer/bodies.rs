@@ -52,8 +52,8 @@ layouts! {
     ReadIndexBody(8) { request: U64, }
     /// The body of the leader's `ReadIndexResponse`. `index` is valid only if `known` is 1.
     ReadIndexResponseBody(24) { request: U64, index: U64, known: u8, zero: [u8; 7], }
-    /// The body of `Recollection`: the term and the entries that the sender remembers the receiver to have
-    /// acknowledged.
+    /// The body of `Recollection`, which helps a replica to detect that it has lost data. It lists the term and the
+    /// entries that the receiver has acknowledged, as the sender remembers them.
     RecollectionBody(32) {
         committed_index: U64, matched_index: U64, committed_term: U32, matched_term: U32,
         answered: U32, zero: [u8; 4],

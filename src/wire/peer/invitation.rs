@@ -20,8 +20,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 const WHAT: &str = "an invitation";
 
-/// A leader's request to create a replica. It contains everything that is needed for that, except the id of the
-/// receiver's data directory.
+/// A leader's request that the receiving node create a replica of the leader's group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Invitation<'a> {
     /// The group, the leader as the sender, and the new replica as the receiver.

@@ -37,9 +37,11 @@ pub enum KeptSays<'a> {
     Wants(Vec<(Index, u32)>),
     /// Carries some of the requested entries, as they are stored in the log. It may carry none.
     Sends(&'a [u8]),
-    /// Reports to the leader that the sender is rebuilding its state machine. The number is the progress, in bytes of
-    /// kept entries that the machine has got back. It is `u64::MAX` while the sender replays its log or rewrites a
-    /// damaged log segment.
+    /// Reports to the leader that the sender is rebuilding its state machine. The number is the progress:
+    ///
+    /// * 0 while the sender waits for its checkpoint to be decoded.
+    /// * Then the size in bytes of the kept entries that the machine has got back.
+    /// * `u64::MAX` while the sender replays its log or rewrites a damaged log segment.
     Rebuilds(u64),
     /// Negotiates an optional rebuild. Older nodes ignore this message.
     Repack(Repack),

@@ -29,8 +29,8 @@ pub struct Missing {
     pub origin: (Index, Stamp),
     /// The index of the first missing entry.
     pub first: Index,
-    /// The position of the last missing entry, or of a later entry. Any log that contains this entry is identical to
-    /// the replica's log up to there.
+    /// The position of the last missing entry, or of a later entry. By Raft's log matching, any log that contains this
+    /// entry has the right versions of the missing entries.
     pub last: Position,
 }
 

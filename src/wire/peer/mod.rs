@@ -25,8 +25,8 @@
 //!   PeerAudit      admin::audit    postcard
 //! ```
 //!
-//! The hello (the handshake of the connection) identifies the two nodes. A message between two replicas identifies them
-//! in its [`Envelope`].
+//! The hello (the handshake of the connection) identifies the two nodes. Most messages between two replicas identify
+//! them in an [`Envelope`].
 
 mod append;
 mod bodies;

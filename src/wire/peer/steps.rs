@@ -28,8 +28,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wishes {
-    /// The version of this request, which is the entry of group 0 that last changed it. It stays the same when the
-    /// request is repeated.
+    /// The version of this request: the position of the entry of group 0 that last changed the desired members. It
+    /// stays the same when the request is repeated.
     pub wanted_at: Revision,
     /// The configuration for which this request was made, as reported in [`Report::actual`]. If the group has already
     /// accepted the request, a repetition may name an earlier configuration of the same history.

@@ -10,7 +10,7 @@
 //!   0       4      6    8      12     13    16      24     28      32      36    40
 //!   │ group │ from │ to │ term │ says │ zero │ index │ term │ first │ count │ crc │
 //!   40             48                      64                 80
-//!   │ bytes in all │ hash of the whole     │ effect chain     │ bytes of a chunk ...
+//!   │ total bytes  │ hash of all chunks    │ effect chain     │ bytes of a chunk ...
 //! ```
 //!
 //! All three messages have this layout, and leave the fields that they do not need zero. `says` is the type of the

@@ -19,7 +19,7 @@
 //! These invariants hold:
 //!
 //! * Each shard has its own connections, replicas and log, and shares them with no other shard.
-//! * The deterministic simulator runs the same code as a real node, and replaces only [`runtime`].
+//! * The deterministic simulator runs the same shard code as a real node, with a simulation in place of [`runtime`].
 //!
 //! The modules `admin`, `codes`, `config`, `limits`, `runtime`, `shard` and `storage` are public for Margay's own tests
 //! and simulator. Programs should use only [`Server`], the allocator, and `testing` in their tests.

@@ -31,7 +31,9 @@ use std::sync::LazyLock;
 #[derive(Clone, Default)]
 pub struct Server {
     machines: Registry,
+    /// The JSON descriptions of the machines.
     catalog: Catalog,
+    /// The version of the application, as opposed to Margay's version.
     version: Option<&'static str>,
 }
 

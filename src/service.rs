@@ -49,12 +49,16 @@ use std::time::Duration;
 /// The data that every shard of a node needs in order to start.
 #[derive(Clone)]
 struct BootPlan {
+    /// The data directory.
     data: PathBuf,
     log: LogOptions,
+    /// The description of the node, which each shard completes with its own number.
     facts: NodeFacts,
     machines: Registry,
+    /// The random number from which the ids of new logs are derived.
     secret: u64,
     security: Option<Arc<Security>>,
+    /// Whether a certificate is configured but `security.mode` is not, so that the node runs without TLS.
     lacks_security_mode: bool,
 }
 
@@ -154,6 +158,7 @@ fn review_polling(config: &mut Config, shards: &[ShardPlacement]) {
     }
 }
 
+/// Starts the thread that measures the node's use of memory, away from the shards' cores.
 fn watch_memory(config: &Config, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
     let shards = shards.to_vec();
     memory::watch(config.memory_limit_bytes, move || {
@@ -374,6 +379,7 @@ fn boot_failure(error: &BootError) -> RuntimeError {
     }
 }
 
+/// Returns the error code under which a storage error during the start is reported.
 fn storage_code(error: &StorageError) -> Code {
     match error {
         StorageError::Manifest {
@@ -408,6 +414,8 @@ fn refused_file(error: &StorageError) -> Option<RuntimeError> {
     })
 }
 
+/// Collects the description of the node that each shard gets. `run` and `boot` later fill in the services, the bound
+/// address and the shard numbers.
 fn facts(
     config: &Config,
     incarnation: Incarnation,
@@ -462,8 +470,11 @@ fn facts(
     }
 }
 
-/// Returns three random numbers from the kernel: the boot id (which identifies this run of the process), the seed for
-/// election timeouts, and the secret from which the ids of new logs are derived.
+/// Returns three random numbers from the kernel:
+///
+/// * the boot id, which identifies this run of the process;
+/// * a seed, mainly for election timeouts;
+/// * the secret from which the ids of new logs are derived.
 fn random_numbers() -> Result<[u64; 3], RuntimeError> {
     let mut bytes = [[0; 8]; 3];
     let wanted = bytes.as_flattened_mut();

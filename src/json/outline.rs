@@ -45,6 +45,7 @@ pub fn outline(schema: &Value) -> String {
     }
 }
 
+/// Formats the schema of a struct or a map as one line. Required fields come first.
 fn object(schema: &Value) -> String {
     if let Some(values) = schema::values(schema) {
         return format!("{{KEY: {}, ..}}", outline(values));
@@ -61,6 +62,7 @@ fn object(schema: &Value) -> String {
     )
 }
 
+/// Builds a small example value for `schema`, which is nested `depth` levels deep. Optional fields are left out.
 pub(crate) fn example(definitions: &Definitions, schema: &Value, depth: usize) -> Value {
     let schema = schema::resolve(definitions, schema);
     let inner = |schema| example(definitions, schema, depth + 1);

@@ -92,6 +92,7 @@ pub(crate) fn read<'a>(
     }
 }
 
+/// Builds the error "expected `what`, found ...", with a short description of `value`.
 fn expected(what: &str, value: &Value) -> Mistake {
     let found = match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string(),
@@ -102,6 +103,7 @@ fn expected(what: &str, value: &Value) -> Mistake {
     Mistake::new(format!("expected {what}, found {found}"))
 }
 
+/// Checks that `count` is within the schema's bounds `least` and `most`, either of which may be absent.
 fn check_count((least, most): (&Value, &Value), unit: &str, count: usize) -> Result<(), Mistake> {
     let (least, most) = (least.as_u64(), most.as_u64());
     let wanted = match (least, most) {
@@ -115,6 +117,7 @@ fn check_count((least, most): (&Value, &Value), unit: &str, count: usize) -> Res
     )))
 }
 
+/// Reads an integer, which is a JSON number or, if the schema allows it, a string of digits.
 fn integer<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
     let (least, most) = schema::range(schema);
     let out_of_range = || {
@@ -148,6 +151,7 @@ fn is_integer(text: &str) -> bool {
     !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit())
 }
 
+/// Parses a decimal integer. Returns `None` if `text` is not one, or does not fit into 128 bits.
 fn digits<'a>(text: &str) -> Option<Tree<'a>> {
     let natural = text.parse().map(Tree::Natural);
     natural.or_else(|_| text.parse().map(signed)).ok()
@@ -171,6 +175,7 @@ fn float<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
         .ok_or_else(|| Mistake::new(reason()))
 }
 
+/// Reads a byte string, which is either a JSON string or `{"base64": ".."}`.
 pub(crate) fn bytes<'a>(schema: &Value, value: &'a Value) -> ReadResult<'a> {
     let only = value.as_object().filter(|fields| fields.len() == 1);
     let encoded = only.and_then(|fields| fields.get(BASE64)?.as_str());
@@ -187,6 +192,7 @@ pub(crate) fn bytes<'a>(schema: &Value, value: &'a Value) -> ReadResult<'a> {
     Ok(Tree::Bytes(bytes))
 }
 
+/// Reads a variant of an enum: `"Name"` if it has no data, and `{"Name": data}` otherwise.
 fn variant<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> ReadResult<'a> {
     let variants = schema::variants(schema);
     let names = || variants.iter().map(|(name, _)| *name);

@@ -1,9 +1,12 @@
 //! Adapts and inspects the JSON schemas of a state machine's types.
 //!
-//! `schemars` generates the schemas, but JavaScript rounds large integers, and byte strings would be lists of numbers.
-//! `adapt` therefore lets a large integer be a string of digits, and makes bytes a string or a base64 object. The
-//! modules `reading` and `writing` use the adapted schemas, so inputs are validated against the same schemas that are
-//! published.
+//! The schemas that `schemars` generates have two problems, which `adapt` corrects:
+//!
+//! * JavaScript rounds large integers. So a large integer may also be a string of digits.
+//! * A byte string would be a list of numbers. It becomes a string or a base64 object.
+//!
+//! The modules `reading` and `writing` use the adapted schemas, so inputs are validated against the same schemas that
+//! are published.
 
 use schemars::Schema;
 use serde_json::{Map, Value, json};
@@ -17,7 +20,8 @@ pub(crate) const BYTES: &str = "bytes";
 /// The name of the only field in `{"base64": ".."}`, the representation of bytes that are not UTF-8.
 pub(crate) const BASE64: &str = "base64";
 
-/// The schema keyword that marks the field of an input whose value selects the group to send the operation to.
+/// The schema keyword that marks one field of an input as the routing key. The value of that field selects the Raft
+/// group that receives the operation.
 pub(crate) const ROUTING_KEY: &str = "x-routing-key";
 
 /// The prefix of a `$ref`, which is followed by the name of a type.
@@ -114,14 +118,17 @@ pub(crate) fn range(schema: &Value) -> (i128, u128) {
     )
 }
 
+/// Returns the elements of a JSON array, or an empty slice for any other value.
 pub(crate) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
+/// Returns the strings in a JSON array.
 pub(crate) fn names(list: &Value) -> impl Iterator<Item = &str> {
     items(list).iter().filter_map(Value::as_str)
 }
 
+/// Returns the names in the schema's `type`, which is either one name or a list of names.
 pub(crate) fn types(schema: &Value) -> impl Iterator<Item = &str> {
     let types = &schema["type"];
     types.as_str().into_iter().chain(names(types))

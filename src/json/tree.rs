@@ -13,12 +13,15 @@ use std::borrow::Cow;
 pub enum Tree<'a> {
     Null,
     Bool(bool),
+    /// An integer that is 0 or greater.
     Natural(u128),
+    /// An integer below 0.
     Negative(i128),
     Float(f64),
     Text(&'a str),
     Bytes(Cow<'a, [u8]>),
     List(Vec<Self>),
+    /// The fields of a struct, the entries of a map, or a single pair with the name and data of an enum variant.
     Pairs(Vec<(Self, Self)>),
 }
 

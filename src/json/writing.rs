@@ -18,6 +18,7 @@ use std::io::{self, Write};
 #[derive(Debug)]
 pub struct Written {
     text: String,
+    /// Whether `text` contains any list. If not, there is nothing to replace.
     has_list: bool,
 }
 
@@ -26,9 +27,11 @@ struct JsonFormatter<'a> {
     /// Whether a string is open. An integer that is the key of a map is written inside a string, and needs no further
     /// quotes.
     is_in_string: bool,
+    /// Set when a list is written.
     has_list: &'a mut bool,
 }
 
+/// Serialises `value` as JSON text, in which each `Vec<u8>` is still a list of numbers.
 pub(crate) fn write(value: &impl Serialize) -> Result<Written, Mistake> {
     let (mut text, mut has_list) = (Vec::new(), false);
     let formatter = JsonFormatter {
@@ -90,6 +93,7 @@ fn join_bytes(definitions: &Definitions, schema: &Value, value: &mut Value) -> u
     }
 }
 
+/// Returns the JSON form of bytes: a string if they are UTF-8, and `{"base64": ".."}` otherwise.
 fn bytes(bytes: &[u8]) -> Value {
     match str::from_utf8(bytes) {
         Ok(text) => text.into(),
@@ -98,6 +102,7 @@ fn bytes(bytes: &[u8]) -> Value {
 }
 
 impl JsonFormatter<'_> {
+    /// Writes an integer, in quotes if JavaScript could round it. `magnitude` is its absolute value.
     fn integer<W: Write + ?Sized>(
         &self,
         out: &mut W,

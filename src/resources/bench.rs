@@ -59,6 +59,7 @@ pub fn next_hash(hash: u64, payload: &[u8]) -> u64 {
     xxh3_64_with_seed(payload, hash)
 }
 
+/// Defines a struct of `u64` fields whose encoding is its layout in memory.
 macro_rules! layout {
     ($(#[$documentation:meta])* $name:ident { $($(#[$about:meta])* $field:ident),* }) => {
         $(#[$documentation])*

@@ -1,9 +1,9 @@
 //! The `kv` state machine, which has the data model of etcd: ordered keys with revisions, transactions, leases and a
 //! history of changes.
 //!
-//! A *store* is the state of one such machine. All of its keys are in one Raft group. A new store is at revision 1.
-//! Each transaction that changes a key increases the revision by exactly 1, and so does the end of a lease that has
-//! keys.
+//! A *store* is the state of one such machine. All of its keys are in one Raft group. By default, a new store is at
+//! revision 1. Each transaction that changes a key increases the revision by exactly 1, and so does the end of a lease
+//! that has keys.
 //!
 //! ```
 //! use margay_machine::testing::Host;
@@ -29,7 +29,8 @@
 //! caches and watches start over. Opening a session is such an entry, so a client that reads in a session never sees
 //! the state before the jump. A keyspace that reuses the name of a deleted keyspace starts with the same jump.
 //!
-//! **Users and roles** work as in etcd. While they are enabled, an operation must name its caller with [`As`].
+//! **Users and roles** work as in etcd. While they are enabled, plain operations such as `Txn` and `Range` are refused.
+//! Use the operations that name their caller, most of which are wrapped in [`As`].
 
 mod accounts;
 mod auth;

@@ -51,8 +51,8 @@ const GIVE_UP: u64 = 1;
 /// The kind of timer that removes the next batch of requests of an ended session.
 const CLEAR: u64 = 2;
 
-/// The maximum number of requests of an ended session that one callback removes. It is small so that many sessions can
-/// end in one log entry.
+/// The maximum number of requests of an ended session that are removed in one batch. It is small so that many sessions
+/// can end in one log entry.
 const CLEARED_AT_ONCE: usize = 16;
 
 /// The maximum number of requests of ended sessions that are skipped at the front of a lock's queue. If there are more,
@@ -63,11 +63,12 @@ const SKIPPED_MAX: usize = SESSION_REQUESTS_MAX;
 /// its requests are not removed yet.
 const ENDED: u64 = 0;
 
-/// From this number of requests on, a session's count is cached in `Locks::counts`. Fewer requests are counted one by
+/// The number of requests from which a session's count is cached in `Locks::counts`. Fewer requests are counted one by
 /// one.
 const COUNTED_MAX: usize = 16;
 
-/// Requests a lock. An `Outcome` event reports the result, whether the result is known at once or only later.
+/// Requests a lock. An `Outcome` event reports the result, whether the result is known at once or only later. There is
+/// no event if the request is refused with `NameTooLong` or `NotInForce`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Acquire<'a> {
@@ -205,7 +206,8 @@ impl Locks {
         self.holder(name)
     }
 
-    /// Returns the session of the request with this fence, if the request holds its lock.
+    /// Returns the session of the request with this fence, if the request holds its lock. Requests of ended sessions
+    /// are first removed from the front of the lock's queue.
     fn holder_session(&mut self, fence: u64, context: &mut Context<Self>) -> Option<u64> {
         let name = self.names.get(&fence)?.clone();
         let (held, session) = self.remove_ended_holders(&name, context)?;
@@ -317,7 +319,7 @@ impl Machine for Locks {
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
-    /// `Acquire`.
+    /// `Acquire` takes a lock, which its session then holds.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[1];
 
     fn new((): ()) -> Self {

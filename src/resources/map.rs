@@ -214,6 +214,7 @@ pub struct Map {
 /// Reusable buffers for an event and the list of its receivers.
 #[derive(Debug, Default)]
 struct EventBuffers {
+    /// The last event that reported a put.
     put: Option<Change>,
     sessions: Vec<SessionId>,
 }
@@ -293,7 +294,7 @@ impl Map {
         (context.version() >= 3).then(|| self.watchers.get_or_insert_with(first))
     }
 
-    /// Removes a batch of the watches of an ended session, and sets a timer to remove the rest.
+    /// Removes a batch of the watches of an ended session, and sets a timer if more remain.
     fn clear(&mut self, session: u64, context: &mut Context<Self>) {
         if self
             .watchers
@@ -333,14 +334,14 @@ impl Machine for Map {
     type Options = Limits;
     type Event = Change;
     const NAME: Option<&'static str> = Some("map");
-    /// `Watch`.
+    /// `Watch` creates a watch, which its session then holds.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[5];
     /// Version 2 added [`CompareAndDelete`], and version 3 added [`Watch`]. Version 4 enforces [`KEY_WATCHES_MAX`], and
     /// remembers only the beginning of a very long key that is deleted.
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[4];
-    /// [`Watch`] and [`Unwatch`].
+    /// A client that may only read can send [`Watch`] and [`Unwatch`].
     const COMMANDS_FOR_READERS: &'static [u16] = &[5, 6];
 
     fn new(limits: Limits) -> Self {

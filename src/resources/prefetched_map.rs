@@ -15,6 +15,7 @@ const PREFETCH_DISTANCE: usize = 8;
 /// serialization of a pair must not skip any field.
 pub(crate) struct PrefetchedMap<P, F> {
     pub(crate) count: usize,
+    /// A function that returns an iterator over the pairs.
     pub(crate) pairs: P,
     pub(crate) prefetch: F,
 }

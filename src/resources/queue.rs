@@ -1,5 +1,5 @@
 //! A state machine with named work queues. An item stays in the log entry of its push until it is acknowledged, so it
-//! is written to disk once, and is not copied into checkpoints.
+//! is not copied into checkpoints.
 //!
 //! ```text
 //!   Push ──> waiting ── Take ──> leased ── Acknowledge ──> gone

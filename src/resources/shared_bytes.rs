@@ -122,6 +122,7 @@ pub(crate) fn whole<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok,
     serializer.serialize_bytes(bytes)
 }
 
+/// Serializes optional bytes, as one piece if they are present.
 pub(crate) fn whole_or_none<S: Serializer>(
     bytes: &Option<impl AsRef<[u8]>>,
     serializer: S,

@@ -26,6 +26,7 @@ impl<'a> Json<'a, ByHand> for super::Append<'a> {
     }
 }
 
+/// For each listed struct of the parent module, defines a JSON form with the same `u64` fields, and the conversions.
 macro_rules! numbers {
     ($($(#[$documentation:meta])* $name:ident { $($field:ident),* })*) => { $(
         $(#[$documentation])*

@@ -34,6 +34,7 @@ impl User {
 /// The authentication state of a store: its users, its roles and the tokens of logged-in users.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Accounts {
+    /// Whether authentication is enabled, so that the rights of callers are checked.
     pub(super) is_enabled: bool,
     /// The number of changes to users and roles. As in etcd, enabling authentication does not count as a change.
     pub(super) changes: u64,
@@ -44,7 +45,8 @@ pub(super) struct Accounts {
 }
 
 impl Accounts {
-    /// Returns a number that increases with each change that may take a right away from a caller.
+    /// Returns a counter that increases with each change to users or roles, and when authentication is enabled. While
+    /// it stays the same, no user has lost a right.
     pub(super) fn epoch(&self) -> u64 {
         self.changes
             .saturating_mul(2)
@@ -170,6 +172,7 @@ impl Accounts {
     }
 }
 
+/// Returns the error `otherwise` unless `condition` holds.
 pub(super) fn require(condition: bool, otherwise: impl Into<Refused>) -> Result<(), Refused> {
     if condition {
         Ok(())

@@ -14,7 +14,7 @@ pub type TokenHash = [u8; 16];
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Caller<'a> {
-    /// A caller without credentials. Operations that are not wrapped in [`As`] have this caller.
+    /// A caller without credentials. An operation that names no caller, such as a plain `Txn`, has this caller.
     Anonymous,
     /// The user who logged in with the token that has this hash.
     Token(TokenHash),
@@ -136,7 +136,8 @@ impl Permission {
     }
 }
 
-/// A change that only users with the role `root` may make. Send it with [`As`]. Returns the revision of the store.
+/// An administrative change, which needs the rights of the role `root`. Send it with [`As`]. Returns the revision of
+/// the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -150,7 +151,7 @@ pub enum Manage<'a> {
     AddUser(&'a str, Option<&'a [u8]>),
     /// Deletes a user, and revokes the user's tokens.
     DeleteUser(&'a str),
-    /// Replaces the password hash of a user, and revokes the user's tokens.
+    /// Replaces the password hash of a user, and revokes the user's tokens. A user without a password does not get one.
     SetPassword(&'a str, &'a [u8]),
     /// Grants a role to a user. The fields are the user and the role.
     GrantRole(&'a str, &'a str),

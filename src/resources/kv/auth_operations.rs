@@ -86,7 +86,8 @@ impl Apply<Login<'_>> for Kv {
     type Output = Result<u64, Refused>;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
     const SINCE: u32 = 3;
-    /// Logging in stays possible on full nodes: the number of tokens is bounded, and a user must log in to free space.
+    /// Logging in stays possible when the nodes are short of disk space or memory, because a user must log in to free
+    /// space. The number of tokens is bounded.
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Login<'_>>, context: &mut Context<Self>) -> Self::Output {

@@ -17,7 +17,8 @@ pub const STEPS_MAX: usize = 1_024;
 /// keys than this. Test: `each_limit_of_a_transaction_refuses_it_whole`.
 pub const KEYS_AT_ONCE_MAX: usize = 16_384;
 
-/// The maximum number of leases in one [`Renew`](super::Renew). Test: `a_renewal_moves_the_end_of_a_lease`.
+/// The maximum number of leases in one [`Renew`](super::Renew) or `RenewAs`. Test:
+/// `a_renewal_moves_the_end_of_a_lease`.
 pub const RENEWALS_MAX: usize = 512;
 
 /// The maximum number of puts in one [`PutAs`](super::PutAs). Test: `joined_puts_end_as_each_would_alone`.
@@ -64,7 +65,8 @@ pub(super) const HASH_BYTES_MAX: usize = 128;
 /// `tokens_end_when_idle_or_too_many`.
 pub(super) const TOKENS_MAX: usize = 65_536;
 
-/// The maximum number of tokens in one [`KeepTokens`](super::KeepTokens). Further tokens are ignored.
+/// The maximum number of tokens in one [`KeepTokens`](super::KeepTokens) or `KeepTokensFor`. Further tokens are
+/// ignored. It is also the maximum number of expired tokens that are removed in one batch.
 pub const TOKENS_AT_ONCE_MAX: usize = 2_048;
 
 /// Deserializes the option `first_revision`, and checks its range.

@@ -50,8 +50,10 @@ pub struct Pinned {
 }
 
 /// Asks for changes like [`Changes`], with the rights of [`Caller::Owner`]. The answer has [`Situation::rights_epoch`]
-/// in addition to the page. As in etcd, a change comes with the version that the key had before the change's whole
-/// revision, and with no previous version if that revision created the key.
+/// in addition to the page.
+///
+/// As in etcd, the previous version that comes with a change is the key's version before the whole revision. There is
+/// none if that revision created the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Follow<'a>(#[serde(borrow)] pub Changes<'a>);
@@ -122,6 +124,8 @@ impl Kv {
             .require_transaction(transaction, &self.state.leases)?)
     }
 
+    /// Checks the caller's rights and runs a transaction. A long transaction pauses and calls this again, and its
+    /// rights are then not checked a second time.
     pub(super) fn commit_as(
         &mut self,
         caller: Caller<'_>,

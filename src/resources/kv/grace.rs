@@ -13,7 +13,8 @@
 //!             └─ no door attends ──> lease waits ── door attends ──> one TTL from then ───────────> expires
 //! ```
 //!
-//! In this diagram, a TTL is capped at `GRACE_SECONDS_MAX`. A lease gets at most one grace period between two renewals.
+//! In this diagram, a TTL is capped at `GRACE_SECONDS_MAX`. A lease waits for at most `WAIT_SECONDS_MAX`, and gets at
+//! most one grace period between two renewals.
 
 use super::leases::{LeaseTable, SECOND_NS};
 use alloc::vec::Vec;
@@ -24,8 +25,8 @@ use serde::{Deserialize, Serialize};
 /// lease on time always has more time left than this.
 const SILENCE_NS: u64 = 750_000_000;
 
-/// The maximum time that a client gets to reconnect, even if its TTL is longer. gRPC clients try to connect at least
-/// this often.
+/// The maximum time that a client gets to reconnect, even if its TTL is longer. It equals gRPC's default for the
+/// longest backoff between two attempts to connect.
 const GRACE_SECONDS_MAX: u64 = 120;
 
 /// The maximum time that a lease waits for a door. The store may have other clients, and a door may never return.
@@ -43,12 +44,13 @@ pub(super) struct LeaseGrace {
     served_since_ns: u64,
     /// The log time at which a door last attended.
     attended_ns: u64,
-    /// The log time at which a door last attended while leases were waiting. Service before this time does not count,
-    /// even if a door reports it.
+    /// The log time at which a door last attended while leases were waiting. A grace period never counts from before
+    /// this time, even if a door reports that it was serving earlier.
     resumed_ns: u64,
     /// The ids of the leases that are entitled to a grace period.
     entitled: shared::Map<i64, ()>,
-    /// The entitled leases that have used up their grace period since their last renewal.
+    /// The entitled leases that have reached their deadline since their last renewal, and so get no further grace
+    /// period.
     spent: shared::Map<i64, ()>,
     /// The leases in `spent` that wait for a door, each with the seconds that it gets when a door attends.
     waiting: shared::Map<i64, u64>,
@@ -112,6 +114,7 @@ impl LeaseGrace {
         !self.waiting.is_empty()
     }
 
+    /// Makes a lease eligible for a grace period again, and ends its wait for a door.
     fn reset(&mut self, id: i64) {
         if self.spent.remove(&id) {
             self.waiting.remove(&id);

@@ -20,7 +20,7 @@ pub(super) const GRACE: Duration = Duration::from_secs(10);
 /// that are up to date. It ends before the leader's next `FreeRoom` command would restart it.
 pub(super) const SHORT_GRACE: Duration = Duration::from_millis(1_500);
 
-/// The three revisions in the diagram at the top of this file.
+/// The three revisions in the diagram at the top of this file, and the pending move of the floor.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct History {
     revision: u64,
@@ -102,8 +102,9 @@ impl History {
         self.next_floor.is_some()
     }
 
-    /// Compacts the older half of the history, and returns the number of revisions that remain. Does nothing and
-    /// returns `None` if the floor has not yet caught up with an earlier compaction.
+    /// Compacts the older half of the history, and returns the number of revisions that remain. `oldest_change` is the
+    /// revision of the oldest stored change. Does nothing and returns `None` if the floor has not yet caught up with an
+    /// earlier compaction.
     pub(super) fn compact_half(&mut self, oldest_change: u64) -> Option<u64> {
         (self.floor >= self.compacted).then(|| {
             let oldest = oldest_change.max(self.compacted);
@@ -112,8 +113,11 @@ impl History {
         })
     }
 
-    /// Starts a grace period if none is running, and either the floor is behind the last compaction or `is_floor_large`
-    /// is set. Returns whether a period was started.
+    /// Starts a grace period if none is running and the floor is behind the last compaction. Returns whether a period
+    /// was started.
+    ///
+    /// `is_floor_large` means that the changes of the floor's own revision take much space. A period then starts even
+    /// if the floor is not behind.
     pub(super) const fn begin_grace(&mut self, is_floor_large: bool) -> bool {
         let is_due = self.next_floor.is_none() && (self.floor < self.compacted || is_floor_large);
         if is_due {

@@ -17,6 +17,7 @@ use margay_machine::Residual;
 #[derive(Debug)]
 pub struct Import {
     state: State,
+    /// The revision before which the source system has no history.
     compacted: u64,
     /// The position that the next change of the same revision gets.
     next: Position,
@@ -136,6 +137,7 @@ impl Import {
         Kv::restore(limits, self.state)
     }
 
+    /// Returns the revision before which the imported history is discarded.
     fn floor(&self) -> u64 {
         match self.state.added.arrival.keeps_revision {
             true => self.compacted,

@@ -2,8 +2,10 @@
 //! deleted.
 //!
 //! A lease can have very many keys, so ending it can *pause*: the callback saves its progress, returns, and is called
-//! again for the same log entry. A *door* is a proxy that serves etcd's API. While no door is serving, `grace`
-//! postpones the expiry of the leases that doors have granted.
+//! again for the same log entry.
+//!
+//! A *door* is a proxy that serves etcd's API. While no door is serving, the module `grace` postpones the expiry of the
+//! leases that doors have granted.
 
 use super::auth::{Access, Caller};
 use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
@@ -19,7 +21,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use margay_machine::{Apply, Commit, Context, Shortage};
 
-/// One timer callback starts on no further lease once the leases and keys that it has removed add up to this number.
+/// The size of a batch of expiries, in leases plus keys. A timer callback finishes the lease with which it reaches this
+/// number, and then stops.
 const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 
 /// The delay by which `pace_expiry` postpones the expiry timer. It is longer than the interval between two `FreeRoom`
@@ -31,12 +34,14 @@ impl Kv {
         self.expire_up_to(EXPIRED_AT_ONCE, context, may_pause);
     }
 
-    /// Returns whether so many keys have leases that their expiry could take more memory than a full node has left.
+    /// Returns whether so many keys have leases that their expiry could exhaust the memory of a node that is short of
+    /// it.
     pub(super) fn has_many_leased_keys(&self) -> bool {
         self.state.leases.attached_count() > TIGHT_VERSIONS_MAX
     }
 
-    /// Expires leases at a pace that full nodes can afford. Called for a `FreeRoom` command.
+    /// Expires leases slowly. Called for a `FreeRoom` command, which the leader submits while nodes are short of disk
+    /// space or memory.
     ///
     /// An expired key takes more memory than a live key until its history is reclaimed. So a batch of leases expires
     /// only after the history of the previous batch has been freed.
@@ -53,6 +58,7 @@ impl Kv {
         }
     }
 
+    /// Ends overdue leases until about `count` leases and keys are removed, and sets the timer for the next deadline.
     fn expire_up_to(&mut self, count: usize, context: &mut Context<Self>, may_pause: bool) {
         let mut ended = self.paused.ending.map_or(0, |it| it.ended_before);
         while ended < count
@@ -73,7 +79,7 @@ impl Kv {
     }
 
     /// Deletes all keys of a lease in one revision, and then the lease. Returns the number of deleted keys, or `None`
-    /// if the callback has paused.
+    /// if the callback has paused. `ended_before` is the caller's count for its batch, which is saved during a pause.
     fn end_lease(
         &mut self,
         id: i64,
@@ -151,8 +157,9 @@ impl Kv {
         output
     }
 
-    /// Treats a command as proof that a door is serving, if leases are waiting for a door and the caller is not
-    /// `Caller::Owner`. Only doors name other callers, and doors of older versions never send `Attend`.
+    /// Treats a command as proof that a door is serving, because doors of older versions do not send `Attend`. Any
+    /// caller other than `Caller::Owner` is assumed to have come through a door. Does nothing unless leases are waiting
+    /// for a door.
     pub(super) fn note_door(&mut self, caller: Caller<'_>, context: &mut Context<Self>) {
         let State { grace, leases, .. } = &mut self.state;
         if grace.has_waiting() && caller != Caller::Owner {
@@ -192,6 +199,7 @@ impl Kv {
         Ok(self.lease(id, context))
     }
 
+    /// Returns the state of a lease for a client. An overdue lease first gets its grace period, if one is due.
     fn lease(&mut self, id: i64, context: &Context<Self>) -> Lease {
         let State {
             grace,

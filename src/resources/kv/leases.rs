@@ -24,8 +24,11 @@ struct Lease {
 /// All leases of a store. Times are log times, which are readings of the group's replicated clock.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LeaseTable {
+    /// The leases, by id.
     leases: shared::Map<i64, Lease>,
+    /// The deadline and the id of each lease, in the order of expiry.
     deadlines: shared::Map<(u64, i64), ()>,
+    /// The id of a lease and one of its keys, for each attached key.
     attached: shared::Map<(i64, SharedBytes), ()>,
     /// The ids of the leases that have reached `LARGE_KEY_COUNT` keys. The result of no operation depends on this list.
     #[serde(skip)]
@@ -68,6 +71,7 @@ impl LeaseTable {
             .map(|(id, it)| (*id, it.ttl_seconds))
     }
 
+    /// Returns the keys of a lease in ascending order, from the key `from` on.
     pub(super) fn keys(
         &self,
         id: i64,

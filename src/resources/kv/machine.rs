@@ -25,17 +25,21 @@ use margay_machine::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The timer that expires leases. All leases share it, so that the limit on timers does not limit their number, and so
-/// that one log entry expires a bounded number of them.
+/// The timer that expires leases. With a timer for each lease, the limit on timers would limit the number of leases. A
+/// single timer can also bound the number of leases that one log entry expires.
 pub(super) const EXPIRY: TimerKey = (0, 0);
+/// The timer that ends the grace period after a compaction.
 const GRACE_END: TimerKey = (1, 0);
+/// The timer that reclaims the next batch of changes below the floor.
 const RECLAIM: TimerKey = (2, 0);
+/// The timer that removes expired login tokens.
 pub(super) const TOKEN_END: TimerKey = (3, 0);
 
-/// The interval at which a store checks whether its history is still pinned, once a grace period is over.
+/// The interval at which a store checks whether a session still pins its history. A pin delays the end of a grace
+/// period.
 const PINNED_PAUSE: Duration = Duration::from_secs(1);
 
-/// The maximum number of changes that one timer callback reclaims.
+/// The maximum number of changes that are reclaimed in one batch.
 pub(super) const RECLAIMED_AT_ONCE: usize = 1_000;
 
 /// The maximum size of a transaction's output. The result of most steps takes one byte.
@@ -92,6 +96,7 @@ pub(super) struct PausedWork {
     pub(super) transaction: Option<Box<TransactionRun>>,
     /// The encoded transaction, if it was staged or uploaded in pieces.
     pub(super) upload_bytes: Option<Vec<u8>>,
+    /// The progress of a lease whose keys are being deleted.
     pub(super) ending: Option<LeaseEndProgress>,
 }
 
@@ -199,6 +204,7 @@ impl Kv {
         }
     }
 
+    /// Compacts the history if it is too large, and starts a grace period if compacted history waits to be freed.
     fn maintain_history(&mut self, context: &mut Context<Self>) {
         let usual = self.limits.history_bytes();
         let history_bytes_max = match context.version() {
@@ -228,9 +234,9 @@ impl Kv {
                 grace = SHORT_GRACE;
             }
         }
-        // After `pass_floor`, the floor can be at a revision before that revision is made. Compacting up to that
-        // revision then does not move the floor, but a grace period must still start if the revision's changes are
-        // large.
+        // The floor does not always lag behind a compaction. `pass_floor` can move it to a revision that does not exist
+        // yet. If that revision is later made and compacted, its changes may be large, and freeing them needs a grace
+        // period too.
         let is_floor_large = context.version() >= 2
             && history.floor() == history.revision()
             && history.compacted() == history.revision()
@@ -277,6 +283,8 @@ impl Machine for Kv {
     type Options = Limits;
     type Event = Moved;
     const NAME: Option<&'static str> = Some("kv");
+    /// The newest version of the machine.
+    ///
     /// * Version 2 compacts when the store or its nodes are nearly full, and frees the history of a large deletion even
     ///   if no later revision follows.
     /// * Version 3 adds users and roles, and transactions without limits on their steps and keys.
@@ -285,9 +293,9 @@ impl Machine for Kv {
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
 
-    /// `Remaining` and `Listen`.
+    /// A client that may only read can send `Remaining` and `Listen`.
     const COMMANDS_FOR_READERS: &'static [u16] = &[7, 9];
-    /// `Stage`, `Listen`, `Upload` and `Pin`.
+    /// `Stage`, `Listen`, `Upload` and `Pin` acquire something that their session then holds.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[2, 9, 12, 18];
 
     fn new(limits: Limits) -> Self {
@@ -337,7 +345,8 @@ impl Machine for Kv {
             staged.remove(&session.number());
             added.uploads.forget(session.number());
             added.pins.remove(&session.number());
-            // The first session of an imported store ends at the entry that opens its group.
+            // An import keeps its revision only through the entry that opens its group, at which its first session
+            // ends. A later restore must jump as usual.
             added.arrival.keeps_revision = false;
             if change == SessionChange::Opened
                 && added.arrival.start_leases(leases, context.time().number())

@@ -17,9 +17,9 @@ use core::borrow::Borrow;
 use core::iter;
 use serde::{Deserialize, Serialize};
 
-/// A version gets no jump link if its predecessor is further away than the length of the past divided by this number,
-/// because reading a distant predecessor would cause a cache miss. A search can take only about this many such long
-/// steps.
+/// Limits how far back a version's predecessor may be for the version to get a jump link: at most the length of the
+/// past divided by this number. Reading a more distant predecessor would cause a cache miss. A search can take only
+/// about this many steps of that length, so they need no shortcut.
 const LONG_STEPS_MAX: u32 = 64;
 /// A predecessor within this distance always counts as near, however short the past is.
 const LINKED_DISTANCE_MIN: u32 = 4_096;
@@ -30,14 +30,17 @@ pub(super) struct Version {
     /// `revision` and `change` form the version's `Position`, and are encoded like one. As separate fields, they leave
     /// space for `previous` where a `Position` would have padding.
     pub(super) revision: u64,
+    /// The number of the change within its revision.
     pub(super) change: u32,
     /// The number of the key's previous version in the past. That version may be a deletion, or may have been
     /// reclaimed.
     #[serde(skip, default = "unlinked")]
     pub(super) previous: ItemNumber,
+    /// The revision that created the key.
     pub(super) created: u64,
     /// The number of puts since the key was created, or 0 if this version is a deletion.
     pub(super) number: u64,
+    /// The id of the key's lease, or 0 for none.
     pub(super) lease: i64,
     pub(super) value: SharedBytes,
 }
@@ -68,6 +71,7 @@ pub(super) struct PastVersion {
     pub(super) version: Version,
     /// The number of the version of the same key that is `span` versions older.
     jump: ItemNumber,
+    /// The number of versions that `jump` goes back.
     span: u32,
 }
 

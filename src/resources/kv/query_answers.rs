@@ -24,9 +24,9 @@ const PAGE_BYTES_MAX: usize = 512 << 10;
 /// A page ends when this many keys or changes have been visited for it. Test: `pages_of_a_pinned_state_add_up_to_it`.
 pub(super) const PAGE_VISITS_MAX: usize = 2_048;
 
-/// If a `Changes` query covers at most this many keys, a page that ends among changes of other keys looks up the next
-/// change of each covered key. The next page starts there, and skips the changes in between. Test:
-/// `the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others`.
+/// The maximum number of keys in the range of a `Changes` query for which the end of a page may skip ahead. Skipping
+/// looks up the next change of each key in the range, so that the next page need not read the changes of other keys.
+/// Test: `the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others`.
 const SKIP_KEYS_MAX: usize = 4_096;
 
 /// The keys of an older state are counted by starting from the current count and undoing up to this many changes. For a
@@ -44,6 +44,8 @@ const VALUE_HEAD_BYTES_MAX: usize = 128 << 10;
 /// The maximum encoded size of a pair, apart from its key and its value.
 const PAIR_OVERHEAD_BYTES: usize = 64;
 
+/// Builds the pair for a version, with at most `value_bytes_max` bytes of its value. `None` omits the value and its
+/// length.
 fn pair<'a>(
     key: &'a SharedBytes,
     version: &'a Version,
@@ -164,8 +166,8 @@ impl Kv {
             visits += 1;
             if !query.keys.contains(key.borrow()) {
                 misses += 1;
-                // At this point, looking up the next change of each covered key costs no more than these misses have
-                // cost.
+                // There have been at least as many misses as the range has keys, so it pays to look up the next change
+                // of each key, and to continue there.
                 if misses >= STEPS_MIN && misses >= *key_count {
                     listed = versions.changes(versions.next_change(query.keys, position));
                 }

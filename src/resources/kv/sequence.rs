@@ -24,12 +24,13 @@ impl ItemNumber {
 
 #[derive(Clone, Debug)]
 pub(super) struct Sequence<T> {
-    /// The oldest items. `front` and `back` are not shared with clones, so that `pop` and `push` usually need not check
-    /// for sharing.
+    /// The oldest items. Clones do not share them, so that `pop` usually need not check for sharing.
     front: VecDeque<T>,
     /// The items between `front` and `back`. Each block is full.
     blocks: VecDeque<Arc<Vec<T>>>,
+    /// The newest items. Clones do not share them, so that `push` need not check for sharing.
     back: Vec<T>,
+    /// The number of the oldest item.
     first: u32,
     len: u32,
 }

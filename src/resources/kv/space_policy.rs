@@ -9,16 +9,19 @@ use margay_machine::Shortage;
 
 /// A store is nearly full if its free space is below its size limit divided by this number.
 const NEARLY_FULL_DIVISOR: u64 = 10;
-/// A nearly full store may keep history up to its size limit divided by this number, until a put is refused.
+/// In a nearly full store, the allowed size of the history shrinks, but not below the store's size limit divided by
+/// this number.
 const KEPT_HISTORY_DIVISOR: u64 = 100;
-/// A history of at most this size is kept even when the nodes are full.
+/// A history of at most this size is kept even when the nodes are short of disk space or memory.
 const KEPT_HISTORY_BYTES_MAX: u64 = 512 << 10;
 /// While memory is tight, deletions are refused if the history has more versions than this, and is larger than
 /// `KEPT_HISTORY_BYTES_MAX`. The history must be freed first.
 pub(super) const TIGHT_VERSIONS_MAX: usize = 4_096;
-/// A compaction keeps the changes of the compacted revision itself, for watchers, unless they take more than this many
-/// bytes. Large changes cannot be left until a later revision is compacted: after a deletion of all keys, no later
-/// revision may come while the nodes are full.
+/// The maximum size of the changes that a compaction keeps for watchers. These are the changes of the compacted
+/// revision itself.
+///
+/// Larger changes cannot wait until a later revision is compacted. After a deletion of all keys, no later revision may
+/// come while the nodes are short of space.
 pub(super) const FLOOR_BYTES_MAX: u64 = 4 << 20;
 /// The minimum number of newest revisions that stay uncompacted when the grace period is shortened because writers
 /// outrun the compaction. One of these revisions may be a huge deletion whose caller is still reading the old values.
@@ -35,8 +38,10 @@ pub(super) fn must_compact_first(versions: &Versions, shortage: Shortage) -> boo
         && versions.history_bytes() > KEPT_HISTORY_BYTES_MAX
 }
 
-/// Returns whether full nodes would gain anything from cleaning this store. Changes below `floor`, which only remain to
-/// be reclaimed, count too: the list of changes takes memory itself, and is reclaimed only from its front.
+/// Returns whether freeing this store's history would help nodes that are short of space.
+///
+/// The changes below the revision `floor` are compacted already, but not yet freed. They count too, because the list of
+/// changes takes memory itself, and is freed only from its front.
 pub(super) fn is_worth_cleaning(versions: &Versions, floor: u64) -> bool {
     versions.history_bytes() > KEPT_HISTORY_BYTES_MAX || versions.has_changes_before(floor)
 }

@@ -18,18 +18,21 @@ pub struct State {
     #[serde(with = "super::versions_encoding")]
     pub(super) versions: Versions,
     pub(super) leases: LeaseTable,
+    /// The id of the store, which clients see in its status.
     pub(super) id: u64,
-    /// The era of the last applied entry, or `None` before the first. A group begins a new era when its log indexes may
-    /// have gone back, as after a restore.
+    /// The *era* of the last applied entry, or `None` before the first entry. A group begins a new era when its log
+    /// indexes may have gone back, as after a restore.
     pub(super) era: Option<u32>,
     /// Whether the group supported timers at the last applied entry. A group of an old cluster gets timers when the
     /// cluster's upgrade is finalized.
     pub(super) has_timers: bool,
     /// The sessions that receive `Moved` events.
     pub(super) listeners: shared::Map<u64, ()>,
-    /// The ticket and the bytes of each pending `Stage` command, by session.
+    /// The pending `Stage` command of each session: the ticket that it returned, and the first piece of a transaction.
     pub(super) staged: shared::Map<u64, (u64, SharedBytes)>,
+    /// The state that version 3 of the machine added.
     pub(super) added: Version3State,
+    /// The state that version 4 added, with which leases outlast an outage of the etcd proxies.
     pub(super) grace: LeaseGrace,
 }
 
@@ -45,6 +48,7 @@ pub(super) struct Version3State {
     /// The size of the last write that was refused because the store was full. It is 0 if a write has fitted since, or
     /// if the alarm was cleared.
     pub(super) refused_bytes: u64,
+    /// The parts of an import that have not taken effect yet.
     pub(super) arrival: PendingImport,
 }
 
@@ -71,6 +75,7 @@ impl PendingImport {
 }
 
 impl State {
+    /// Writes the encoding of an older `version` of the machine.
     pub(super) fn write_old(&self, version: u32, sink: &mut dyn Sink) {
         let Self {
             history,
@@ -93,6 +98,7 @@ impl State {
         }
     }
 
+    /// Reads the encoding of an older `version` of the machine. The fields that it lacks get their defaults.
     pub(super) fn read_old(version: u32, bytes: &mut Stream) -> Result<Self, DecodeError> {
         let arena = Arena::default();
         let (first, added) = match version {

@@ -8,14 +8,16 @@ use alloc::vec::Vec;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// The time after which an unused token expires. It is etcd's five minutes, plus the time that an etcd proxy may take
-/// to report a use.
+/// The default time after which an unused token expires. It is etcd's five minutes, plus the time that an etcd proxy
+/// may take to report a use.
 pub(super) const IDLE_NS: u64 = 305_000_000_000;
 
 /// The valid tokens, each with its user and its deadline.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Tokens {
+    /// The user and the deadline of each token.
     tokens: shared::Map<TokenHash, (String, u64)>,
+    /// The tokens in the order of their deadlines.
     deadlines: shared::Map<(u64, TokenHash), ()>,
 }
 
@@ -30,6 +32,7 @@ impl Tokens {
             .map(|((deadline_ns, _), ())| *deadline_ns)
     }
 
+    /// Adds a token. If there are `TOKENS_MAX` tokens already, the token with the earliest deadline is removed.
     pub(super) fn add(&mut self, token: TokenHash, user: String, deadline_ns: u64) {
         self.remove(&token);
         if self.tokens.len() >= TOKENS_MAX {
@@ -39,6 +42,7 @@ impl Tokens {
         self.deadlines.insert((deadline_ns, token), ());
     }
 
+    /// Sets the deadline of the first `TOKENS_AT_ONCE_MAX` of these tokens. Unknown tokens are ignored.
     pub(super) fn keep(&mut self, tokens: &[TokenHash], deadline_ns: u64) {
         for token in tokens.iter().take(TOKENS_AT_ONCE_MAX) {
             if let Some(user) = self.remove(token) {

@@ -17,8 +17,8 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 
-/// The fuel of a slice: the number of keys that are compared or changed between two pauses, which takes a few
-/// milliseconds. This number does not affect any result.
+/// The normal fuel of a slice: the number of keys that are compared or changed between two pauses, which takes a few
+/// milliseconds. A transaction with very many steps gets more. This number does not affect any result.
 pub(super) const SLICE_KEYS: usize = 4_096;
 
 /// Copying this many bytes of a value takes as long as changing one key, and so costs one unit of fuel.
@@ -27,8 +27,11 @@ const VALUE_BYTES_PER_KEY: usize = 2 << 10;
 /// The limits of a transaction.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
+    /// The maximum number of steps, counting all branches.
     steps: usize,
+    /// The maximum number of keys that are compared or deleted. It also limits the keys that a lease may reach.
     keys: usize,
+    /// The maximum length of a key that is put.
     key_bytes: usize,
 }
 
@@ -59,19 +62,22 @@ pub(super) struct TransactionRun {
     /// The progress within an `If`: the number of comparisons that have held, and the key at which the next comparison
     /// resumes.
     compared: (usize, Option<SharedBytes>),
-    /// The indexes of the steps that are taken. `results` has their results so far.
+    /// The indexes of the steps that are taken.
     taken: Vec<usize>,
+    /// The result so far of each step in `taken`.
     results: Vec<u32>,
-    /// For each single key, the index of the last taken step that sets its value or deletes it. `range_deletions` has
-    /// the indexes of the taken steps that delete ranges. Both are filled lazily, when a put keeps a value or a lease,
-    /// and cover the first `noted` taken steps.
+    /// For each key, the index of the last taken step that sets its value or deletes only that key. `value_after` fills
+    /// this map on demand.
     last_writes: BTreeMap<SharedBytes, usize>,
+    /// The indexes of the taken steps that delete ranges. It is filled together with `last_writes`.
     range_deletions: Vec<usize>,
+    /// The number of taken steps that `last_writes` and `range_deletions` cover.
     noted: usize,
-    /// The number of keys that have counted towards the limit so far.
+    /// The number of keys that have counted towards `Bounds::keys` so far.
     key_count: usize,
     /// The number of puts so far that attach a key to another lease.
     attachments: usize,
+    /// The space that the puts validated so far need in the store.
     bytes: u64,
     /// The number of taken steps that have made all their changes.
     done: usize,
@@ -247,6 +253,7 @@ impl TransactionRun {
         Ok(Some(true))
     }
 
+    /// Validates a put, and adds the space that it needs to `bytes`.
     fn check_put(&mut self, state: &State, txn: &Txn<'_>, put: &Put<'_>) -> Result<(), Refused> {
         require(put.key.len() <= self.bounds.key_bytes, Refused::TooLarge)?;
         let old = || state.versions.get(put.key);

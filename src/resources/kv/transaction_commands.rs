@@ -80,8 +80,9 @@ impl Kv {
             let State {
                 history, versions, ..
             } = &mut self.state;
-            // The store is full, so compact the whole history. Halving it would take a grace period (the delay before
-            // compacted history is freed) for each step, and would free nothing if the newest revisions hold the space.
+            // The store is full, so compact the whole history. Compacted history is freed only after a delay, which
+            // repeated halving would incur each time. Halving would also free nothing if the newest revisions hold the
+            // space. Version 1 of the machine compacts only if the history is above its limit.
             if versions.history_bytes() > self.limits.history_bytes() * u64::from(version == 1) {
                 let _ = history.compact(history.revision());
             }

@@ -53,9 +53,11 @@ pub struct LaterSteps(
     pub u64,
 );
 
+/// The upload of one session: its pieces before the transaction has run, and its results afterwards.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Slot {
     ticket: u64,
+    /// The time of the last change, by the group's replicated clock.
     changed_ns: u64,
     pieces: Vec<SharedBytes>,
     /// The results of all steps, four bytes each, after the transaction has run.
@@ -92,6 +94,8 @@ impl Uploads {
         self.0.iter().map(|(_, it)| it.bytes()).sum()
     }
 
+    /// Appends a piece to the session's upload, and returns the ticket. A new upload gets `serial`, the serial number
+    /// of the log entry, as its ticket. If the piece is refused, the session's upload is discarded.
     pub(super) fn add(
         &mut self,
         session: u64,
@@ -129,6 +133,7 @@ impl Uploads {
         Ok(ticket)
     }
 
+    /// Removes the session's upload, and returns its pieces joined together.
     pub(super) fn take(&mut self, session: u64, ticket: u64) -> Result<Vec<u8>, Refused> {
         let slot = self
             .0

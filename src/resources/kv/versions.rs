@@ -58,6 +58,7 @@ fn ranks<V: Clone>(map: &BytesMap<SharedBytes, V>, keys: Keys<'_>, from: &[u8]) 
 #[derive(Clone, Debug)]
 pub(super) struct ChangeRecord {
     revision: u64,
+    /// The number of the change within its revision.
     change: u32,
     /// The number of the first past version that this change owns. Its versions end where those of the next change
     /// begin.
@@ -83,16 +84,19 @@ impl ChangeRecord {
 /// The versions of all keys. `versions_encoding` serializes them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Versions {
+    /// The current version of each key that exists.
     pub(super) live: BytesMap<SharedBytes, Version>,
     /// For each deleted key, the number of its last deletion in `past`.
     pub(super) deleted: BytesMap<SharedBytes, ItemNumber>,
     pub(super) past: PastVersions,
+    /// The list of changes, oldest first.
     pub(super) changes: Sequence<ChangeRecord>,
     pub(super) live_bytes: u64,
     pub(super) past_bytes: u64,
-    /// The part of `past_bytes` that the changes of the floor's own revision own. It does not count towards the store's
-    /// limit, because only a later revision can free it, and a full store without keys could never make such a
-    /// revision.
+    /// The part of `past_bytes` that is owned by the changes whose revision equals the floor.
+    ///
+    /// It does not count towards the store's limit. Freeing it normally takes a later revision, which a full store
+    /// without keys could never make.
     pub(super) floor_bytes: u64,
 }
 
@@ -101,10 +105,12 @@ impl Versions {
         self.live.len() as u64
     }
 
+    /// Returns the size of all versions, as it counts towards the store's limit.
     pub(super) const fn bytes(&self) -> u64 {
         self.live_bytes + self.history_bytes()
     }
 
+    /// Returns the size of the history, as it counts towards the store's limit.
     pub(super) const fn history_bytes(&self) -> u64 {
         self.past_bytes - self.floor_bytes
     }
@@ -411,6 +417,7 @@ impl Versions {
         self.add_deletion(key, position, previous)
     }
 
+    /// Appends a version that marks `key` as deleted to the past, and returns its number.
     fn add_deletion(
         &mut self,
         key: &SharedBytes,

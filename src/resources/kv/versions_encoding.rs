@@ -108,16 +108,18 @@ impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for ForEachEntr
     }
 }
 
-/// The sort key of a past version: the revision and number of the change that owns it, and the index at which it was
-/// read. The index is reversed because a deletion is read before the version that it replaced, but must be stored after
-/// it.
+/// The sort key of a past version. It consists of the position (revision and change number) of the owning change, and
+/// the index at which the version was read. The index is reversed because a deletion is read before the version that it
+/// replaced, but must be stored after that version.
 type Owner = (u64, u32, Reverse<u32>);
 
 /// The past versions, in the order in which the older encoding has them.
 #[derive(Default)]
 struct UnsortedPast {
     past: PastVersions,
+    /// The sort key of each version in `past`.
     owners: Vec<Owner>,
+    /// The key and the position of the version that was read last.
     last: Option<(SharedBytes, Position)>,
 }
 

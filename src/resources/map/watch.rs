@@ -87,8 +87,8 @@ impl core::error::Error for NotWatched {}
 /// first. Returns `None` if the map does not remember that far back, or remembers only the beginning of one of the
 /// keys.
 ///
-/// A map starts to record deletions at its first change or watch, not at version 0. The record covers every version
-/// that the map has issued, until it reaches [`super::DELETED_BYTES_MAX`] and the oldest deletions are dropped.
+/// A map starts to record deletions at its first change or watch under version 3 or later of the machine. When the
+/// record exceeds [`super::DELETED_BYTES_MAX`], the oldest deletions are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct DeletedAfter<'a> {

@@ -24,8 +24,8 @@ const DELETED_OVERHEAD_BYTES: u64 = 64;
 /// `one_long_key_does_not_displace_the_other_deletions`.
 pub(super) const CUT_KEY_BYTES: usize = EVENT_PAYLOAD_BYTES_MAX + 1;
 
-/// The maximum number of watches of an ended session that one callback removes. It is small so that many sessions can
-/// end in one log entry.
+/// The maximum number of watches of an ended session that are removed in one batch. It is small so that many sessions
+/// can end in one log entry.
 const CLEARED_AT_ONCE: usize = 16;
 
 /// Selects whether a watch covers a single key or a prefix.
@@ -52,13 +52,16 @@ impl Reach {
 /// The watches of a map, and its recent deletions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Watchers {
+    /// The session and the reach of each watch, by watched key or prefix.
     by_key: shared::Map<SharedBytes, shared::Map<(u64, Reach), ()>>,
+    /// The same watches as in `by_key`, ordered by session.
     by_session: shared::Map<(u64, Reach, SharedBytes), ()>,
     /// The number of watches for each length of the watched key. For a change, only the prefixes of the changed key
     /// that have these lengths are looked up.
     lengths: shared::Map<usize, u64>,
     /// Deleted keys, by the version of their deletion.
     deleted: shared::Map<u64, SharedBytes>,
+    /// The size of `deleted`, as it counts towards `DELETED_BYTES_MAX`.
     deleted_bytes: u64,
     /// All deletions after this version are remembered.
     complete_after: u64,
@@ -153,8 +156,8 @@ impl Watchers {
     /// Returns whether any key that the given watch would cover has `limit` watches already. The count for a key
     /// includes all watches on the key itself and on its prefixes.
     pub(super) fn is_crowded(&self, key: &[u8], reach: Reach, limit: usize) -> bool {
-        // Fast path: a key has only one prefix of each length, and every other watched key accounts for at least one
-        // watch. That gives an upper bound on the watches of any key.
+        // Fast path, by an upper bound. A key has at most one watched prefix of each length. Each other watched key has
+        // at least one watch, which does not count for this key.
         if self.len() + self.lengths.len() < limit + self.by_key.len() {
             return false;
         }
@@ -165,8 +168,8 @@ impl Watchers {
         own >= limit || reach == Reach::Prefix && own + self.most_watches_below(key) >= limit
     }
 
-    /// Returns the highest number of watches that a longer key with this prefix has, not counting the watches on
-    /// `prefix` itself and on shorter prefixes.
+    /// Returns the highest watch count among the longer keys that begin with `prefix`. The watches on `prefix` itself
+    /// and on shorter prefixes are not counted.
     fn most_watches_below(&self, prefix: &[u8]) -> usize {
         let (mut path, mut most) = (Vec::<(&[u8], usize)>::new(), 0);
         let later = (Bound::Excluded(prefix), Bound::Unbounded);
@@ -183,6 +186,7 @@ impl Watchers {
         most
     }
 
+    /// Remembers a deletion, and forgets the oldest deletions if their total size exceeds `DELETED_BYTES_MAX`.
     pub(super) fn note_deleted(&mut self, key: &[u8], version: u64, machine_version: u32) {
         let cut = key.get(..CUT_KEY_BYTES).filter(|_| machine_version >= 4);
         let key = cut.unwrap_or(key);

@@ -1,9 +1,10 @@
 //! Implements the commands of the `queue` machine, and its queries `Read` and `List`.
 //!
-//! Each queue has two *lanes*: its waiting items and its dead items. An item is *fresh* if it has never been taken. An
-//! item that has come back from a lease is in a *pile*, of which each lane has one. The *residual* is the part of the
-//! state that goes into checkpoints. It has no record of fresh items, which are restored from the log entries of their
-//! pushes.
+//! * A *lane* is either the waiting items or the dead items of a queue. Dead items have used up their tries.
+//! * A *fresh* item has never been taken.
+//! * A *pile* holds the items of a lane that have come back from a lease.
+//! * The *residual* is the part of the state that goes into checkpoints. It has no record of fresh items, which are
+//!   restored from the log entries of their pushes.
 
 use crate::queue::item_queries::{Identify, IsSuspect, ListDead};
 use crate::queue::machine::{Queues, Settlement};
@@ -83,7 +84,9 @@ fn batch_size(count: impl TryInto<usize>) -> usize {
 /// The items that have been chosen for a take so far.
 struct Batch {
     items: Vec<Item>,
+    /// The key in the store of each item in `items`.
     keys: Vec<Key>,
+    /// The space that is left in the output.
     free_bytes: usize,
 }
 
@@ -114,6 +117,7 @@ impl Batch {
 }
 
 impl Queues {
+    /// Checks that a push of `items` stays within the limits of the queue and of the group.
     fn admit(&self, name: &Name, items: &[&[u8]]) -> Result<(), Refused> {
         check_batch(items)?;
         let sizes = items.iter().map(|it| it.len() as u64);
@@ -137,6 +141,7 @@ impl Queues {
         Ok(())
     }
 
+    /// Records the era of the current log entry. A new era begins when log indexes, and so item ids, may repeat.
     fn note_era(&mut self, context: &Context<Self>) {
         if context.version() >= 2 {
             self.notes

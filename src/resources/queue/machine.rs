@@ -1,8 +1,9 @@
 //! Implements the `Machine` trait for `queue`: ends leases, wakes waiting workers, and runs deferred tasks.
 //!
-//! Each queue has two *lanes*: its waiting items and its dead items. An item is *fresh* if it has never been taken. An
-//! item that has come back from a lease is in a *pile*, of which each lane has one. A *taker* is a session that waits
-//! for items.
+//! * A *lane* is either the waiting items or the dead items of a queue. Dead items have used up their tries.
+//! * A *fresh* item has never been taken.
+//! * A *pile* holds the items of a lane that have come back from a lease.
+//! * A *taker* is a session that waits for items.
 //!
 //! Work that is due later, or is too much for one callback, is recorded as a `DeferredTask`. A single timer runs these
 //! tasks in slices. Times are log times, which are readings of the group's replicated clock.
@@ -38,8 +39,11 @@ const WAKE_AGAIN_NS: u64 = 100_000_000;
 #[derive(Debug)]
 pub struct Queues {
     pub(super) limits: Limits,
+    /// The status of the queues and their leases, which goes into checkpoints.
     pub(super) state: State,
+    /// The contents of the items, which are restored from the log.
     pub(super) store: Store,
+    /// The state that version 2 of the machine added to checkpoints.
     pub(super) notes: Notes,
 }
 
@@ -48,8 +52,11 @@ pub struct Queues {
 pub(super) enum Settlement {
     Acknowledged,
     Returned {
+        /// The time from which the item can be taken again.
         due_ns: u64,
+        /// Whether the take counts as a try.
         was_tried: bool,
+        /// Whether the item may have crashed its worker, and so must be handed out alone.
         is_suspect: bool,
     },
 }
@@ -132,12 +139,14 @@ impl Queues {
         true
     }
 
+    /// Removes an item from the store for good.
     fn release(&mut self, name: &Name, key: Key) {
         self.notes.suspects.remove(&key.id);
         self.store.release(name, key);
         self.forget_empty_run(name, key.run);
     }
 
+    /// Forgets a purged *run* (the items that were pushed to a queue between two purges) once its last item is gone.
     fn forget_empty_run(&mut self, name: &Name, run: u64) {
         let old = (name.clone(), Reverse(run));
         if self.state.old_runs.contains_key(&old)
@@ -147,8 +156,8 @@ impl Queues {
         }
     }
 
-    /// Counts a slice of the fresh items whose delay is over as no longer delayed, and schedules a task for the next
-    /// delayed item. Returns the number of items counted.
+    /// Updates the queue's count of delayed items for up to `SLICE_ITEMS` fresh items that have become due. Schedules a
+    /// task for the next delayed item. Returns the number of items that became due.
     pub(super) fn count_due(&mut self, name: &Name, now_ns: u64) -> usize {
         let Some(queue) = self.state.queues.get_mut(name) else {
             return 0;
@@ -323,11 +332,12 @@ impl Machine for Queues {
     type Options = Limits;
     type Event = Ready;
     const NAME: Option<&'static str> = Some("queue");
-    /// Version 2 counts a worker's failure as a try only for the item that caused it, and gives each item an `ItemKey`.
+    /// Version 2 gives each item an `ItemKey`. Also, a lease that expires or loses its session counts as a try only if
+    /// it had a single item left.
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
-    /// `Take`.
+    /// `Take` creates a lease, which its session then holds.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[2];
 
     fn new(limits: Limits) -> Self {
@@ -343,7 +353,7 @@ impl Machine for Queues {
     }
 
     /// Defers the cleanup of an ended session to the timer, because many sessions can end in one log entry. The timer
-    /// fires before the next command is applied.
+    /// is due at once, but a large cleanup takes several slices.
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
         let (state, owner) = (&mut self.state, Owner::Session(session.number()));
         if state.first_lease(owner).is_some() || state.first_wait(session.number()).is_some() {

@@ -18,7 +18,9 @@ use serde::{Deserialize, Serialize};
 /// Selects either the waiting or the dead items of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Lane {
+    /// The name of the queue.
     pub(super) name: Name,
+    /// Whether this is the lane of the dead items, which have used up their tries.
     pub(super) dead: bool,
 }
 
@@ -54,12 +56,13 @@ pub(super) struct Queue {
     /// All items of the current run up to this key have been taken. Log time never goes back, so newly pushed items
     /// sort after the cursor.
     pub(super) cursor: Key,
-    /// The items after this key count as delayed. It is never before the cursor.
+    /// The last item that is known to be due. The items after this key count as delayed. It is never before the cursor.
     pub(super) last_due: Key,
     /// The time of the queue's [`DeferredTask::CountDue`], of which there is at most one.
     pub(super) next_due_ns: Option<u64>,
     /// The pile of returned items, and the pile of dead items.
     piles: [Pile; 2],
+    /// The number of the queue's items that are under a lease.
     pub(super) leased: u64,
 }
 
@@ -84,7 +87,7 @@ impl Queue {
     }
 }
 
-/// The lease that one take has created. `count` is the number of items that are still under it.
+/// The lease that one take has created.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Lease {
     pub(super) lane: Lane,
@@ -92,6 +95,7 @@ pub(super) struct Lease {
     pub(super) queue: u64,
     pub(super) session: u64,
     pub(super) end_ns: u64,
+    /// The number of items that are still under the lease.
     pub(super) count: usize,
 }
 

@@ -33,6 +33,7 @@ impl Key {
     }
 }
 
+/// Returns the id of an item, from the log index of its push and its position `part` in that push.
 pub(super) fn id_of(push: Index, part: u16) -> u64 {
     push.number() * BATCH_ITEMS_MAX as u64 + u64::from(part)
 }
@@ -50,6 +51,7 @@ pub(super) struct Usage {
 
 #[derive(Debug, Default)]
 pub(super) struct Store {
+    /// The contents of each item. While an item is in this map, the log entry of its push is kept.
     items: kept::Map<Key, Box<[u8]>>,
     /// The usage of each queue name that has items.
     usage: BTreeMap<Name, Usage>,

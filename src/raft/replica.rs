@@ -59,7 +59,8 @@ pub struct RecoveredState {
 pub enum ApplyStatus {
     /// The state machine applies entries normally.
     Running,
-    /// The state machine has stopped at an entry that it cannot apply.
+    /// The state machine is not running normally. For example, it has stopped at an entry that it cannot apply, or the
+    /// caller is rebuilding its state.
     Stopped,
 }
 
@@ -116,8 +117,8 @@ pub struct Replica {
     pub(crate) number: ReplicaNumber,
     /// Whether the local state machine is still applying entries.
     pub(crate) applies: ApplyStatus,
-    /// Whether the caller wants a checkpoint (a snapshot) in order to free log space. Each heartbeat response reports
-    /// this to the leader.
+    /// Whether the caller wants a checkpoint (a snapshot), for example to free log space. Each heartbeat response
+    /// reports this to the leader.
     pub(crate) wants_checkpoint: bool,
     /// Whether this replica is the only voter, and no configuration is uncommitted. Cached, because every tick checks
     /// it.
@@ -149,8 +150,8 @@ pub struct Replica {
     /// The id of the write that saves the latest [`HardState::copied_to`].
     pub(crate) copied_to_saved_by: WriteId,
     pub(crate) commit_index: Index,
-    /// The index up to which the log is on the disks of all members, except for non-voters that the group never waits
-    /// for.
+    /// The index up to which the log has reached the disks of all members, except for non-voters that the group never
+    /// waits for. A member that was added later may still lack these entries.
     pub(crate) stable_index: Index,
     /// The role, term and leader that were last reported to the caller.
     reported: (Role, Term, Option<ReplicaNumber>),
@@ -375,8 +376,9 @@ impl Replica {
         self.applies = applies;
     }
 
-    /// Sets whether this replica wants a checkpoint (a snapshot), because this group's entries prevent it from freeing
-    /// log space. The next heartbeat response reports this to the leader, whose caller decides whether to take one.
+    /// Sets whether this replica wants a checkpoint (a snapshot), for example because this group's entries prevent it
+    /// from freeing log space. The next heartbeat response reports this to the leader, whose caller decides whether to
+    /// take one.
     pub fn set_wants_checkpoint(&mut self, wants_checkpoint: bool) {
         self.wants_checkpoint = wants_checkpoint;
     }

@@ -122,7 +122,8 @@ impl Replica {
     }
 
     /// Returns the highest index that is known to have become durable on all members, except the passive ones
-    /// (non-voters that the group never waits for). A follower learns this index from its leaders.
+    /// (non-voters that the group never waits for). A member that was added later may still lack these entries. A
+    /// follower learns this index from its leaders.
     #[must_use]
     pub fn stable_index(&self) -> Index {
         self.stable_index

@@ -58,7 +58,7 @@ impl Replica {
     }
 
     /// Returns why this replica is fenced or split: the member that revealed the problem, and the entry that is missing
-    /// or different in the local log.
+    /// or different in the local log. After `stand_aside`, it names only the member whose log the operator kept.
     ///
     /// Returns `None` if the replica is intact, or if no member has supplied such evidence since the replica started.
     #[must_use]
@@ -67,8 +67,8 @@ impl Replica {
         evidence.filter(|_| self.standing() != Standing::Intact)
     }
 
-    /// Marks this replica as split. The caller has found that the committed entries come from two logs that diverged.
-    /// Does nothing before `enable_healing`.
+    /// Marks this replica as split. The caller has found that its committed entries have diverged from the group's log,
+    /// or come from two logs that diverged. Does nothing before `enable_healing`.
     pub fn on_mixed_histories(&mut self, effects: &mut Vec<Effect>) {
         if self.memory.detects_rollbacks && self.standing() != Standing::Split {
             self.memory.evidence = None;

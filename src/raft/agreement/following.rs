@@ -402,8 +402,9 @@ impl Replica {
         }
     }
 
-    /// Adopts the leader's stable index, capped at the local commit index. Up to the stable index, the log is on the
-    /// disks of all members, except for non-voters that the group never waits for.
+    /// Adopts the leader's stable index, capped at the local commit index. Up to the stable index, the log has reached
+    /// the disks of all members, except for non-voters that the group never waits for and members that were added
+    /// later.
     fn advance_stable_index(&mut self, stable_index: Index) {
         self.stable_index = self.stable_index.max(stable_index.min(self.commit_index));
     }
@@ -461,7 +462,7 @@ impl Replica {
     }
 
     /// Returns the stickiness period that this follower reports. For this long after hearing from the leader, it does
-    /// not vote for another candidate.
+    /// not vote for another candidate, except in an election that the leader initiates.
     fn sticky_ticks(&self) -> Ticks {
         let options = &self.options;
         options.election_ticks_min.min(options.sticky_ticks_max)

@@ -86,13 +86,14 @@ impl Replica {
     }
 
     /// Records a possible loss: the local state machine stopped at `index`, and a snapshot from another member is about
-    /// to replace its state.
+    /// to replace its state. Does nothing while lineages are disabled.
     pub fn note_state_replaced(&mut self, index: Index, effects: &mut Vec<Effect>) {
         self.update_losses(effects, |losses| losses.state_replaced = Some(index));
     }
 
     /// Records a possible loss: the disk was rolled back, but this replica could not be excluded from quorums. Clients
-    /// may have received responses for entries after the current end of its log.
+    /// may have received responses for entries after the current end of its log. Does nothing while lineages are
+    /// disabled.
     pub fn note_tail_lost(&mut self, effects: &mut Vec<Effect>) {
         let from = self.log.last_index().next();
         self.update_losses(effects, |losses| losses.tail_deleted = Some(from));

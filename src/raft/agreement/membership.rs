@@ -201,8 +201,9 @@ impl Replica {
         Ok(proposed)
     }
 
-    /// Sends a new probe (a trial append) to each learner that has never responded to this leader, without waiting for
-    /// the retry interval. Earlier probes may have arrived before the learner's node had created the replica.
+    /// Sends a new probe (a trial append) to each learner that has not yet confirmed a heartbeat round of this leader,
+    /// without waiting for the retry interval. Earlier probes may have arrived before the learner's node had created
+    /// the replica.
     pub fn probe_new_learners(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;

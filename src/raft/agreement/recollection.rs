@@ -54,7 +54,8 @@ impl Replica {
     }
 
     /// Enables the detection of disk rollbacks, and asks the other members what they remember about this replica. Call
-    /// this once all members understand the messages involved. Further calls have no effect.
+    /// this once all members understand the messages involved. Further calls have no effect. A replica that restarts
+    /// with a saved memory has the detection enabled already.
     pub fn enable_healing(&mut self, effects: &mut Vec<Effect>) {
         if self.memory.detects_rollbacks {
             return;

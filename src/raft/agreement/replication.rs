@@ -25,8 +25,8 @@
 //!   because a former member might still win an election.
 //! * The leader's disk counts like that of any other voter. So a quorum of followers can commit an entry before it is
 //!   durable on the leader, and a leader that is no longer a voter does not count.
-//! * The entries up to `stable_index` have reached the disks of all members except the passive ones (non-voters
-//!   that the group never waits for). `stable_index` never decreases.
+//! * The entries up to `stable_index` have reached the disks of all members except the passive ones (non-voters that
+//!   the group never waits for) and those added later. `stable_index` never decreases.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{EntryKind, Position};

@@ -21,7 +21,8 @@ pub enum EntryKind {
     Open = 5,
     /// Closes a session.
     Close = 6,
-    /// Ends sessions whose clients have been silent for too long.
+    /// Ends sessions whose clients have been silent for too long. With a special payload, it instead revokes a session
+    /// on behalf of an operator, or sets the owner of a client's session.
     Expire = 7,
     /// Records that the clients of idle sessions have sent keep-alives.
     Refresh = 8,

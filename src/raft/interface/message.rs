@@ -171,7 +171,8 @@ pub struct AppendEntries {
     pub may_shorten: bool,
     /// The leader's commit index.
     pub commit_index: Index,
-    /// The index up to which the log is durable on all members, except for non-voters that the group never waits for.
+    /// The index up to which the log has become durable on all members, except for non-voters that the group never
+    /// waits for. A member that was added later may still lack these entries.
     pub stable_index: Index,
     /// The leader's latest round.
     pub round: Round,
@@ -205,7 +206,7 @@ pub struct AppendResponse {
     /// The request's round, or 0 if the request was from an earlier term.
     pub round: Round,
     /// For how long after hearing from the leader the follower refuses to vote for other candidates (leader
-    /// stickiness). The leader's lease relies on this.
+    /// stickiness), except in an election that the leader initiates. The leader's lease relies on this.
     pub sticky_ticks: Ticks,
     /// Whether the follower's state machine is still applying entries.
     pub applies: bool,
@@ -243,7 +244,8 @@ pub struct Heartbeat {
     pub term: Term,
     /// The leader's commit index. The follower commits only as far as its log is proven to match the leader's.
     pub commit_index: Index,
-    /// The index up to which the log is durable on all members, except for non-voters that the group never waits for.
+    /// The index up to which the log has become durable on all members, except for non-voters that the group never
+    /// waits for. A member that was added later may still lack these entries.
     pub stable_index: Index,
     /// The leader's latest round.
     pub round: Round,
@@ -260,12 +262,12 @@ pub struct HeartbeatResponse {
     /// durable. The leader uses it to detect lost append requests, and to decide which entries to send again.
     pub proven: Index,
     /// For how long after hearing from the leader the follower refuses to vote for other candidates (leader
-    /// stickiness). The leader's lease relies on this.
+    /// stickiness), except in an election that the leader initiates. The leader's lease relies on this.
     pub sticky_ticks: Ticks,
     /// Whether the follower's state machine is still applying entries.
     pub applies: bool,
-    /// Whether the follower asks for a checkpoint (a snapshot), because this group's entries prevent it from freeing
-    /// log space.
+    /// Whether the follower asks for a checkpoint (a snapshot), for example because this group's entries prevent it
+    /// from freeing log space.
     pub wants_checkpoint: bool,
     /// Whether the follower is excluded from quorums, for example because it has forgotten promises. If so, the
     /// response does not confirm the round.
@@ -311,8 +313,8 @@ pub struct Recall {
 /// Reports the promises (terms and acknowledged entries) that the sender remembers of the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recollection {
-    /// The sender's term, which is durable. A candidate makes its term durable before it requests votes, so the
-    /// receiver cannot have voted for the sender in a greater term.
+    /// The sender's current term. A candidate makes its term durable before it requests votes, so the receiver cannot
+    /// have voted for the sender in a greater term.
     pub term: Term,
     /// The receiver's promises, as far as the sender has seen them.
     pub promises: MemberPromises,

@@ -4,8 +4,9 @@
 //! * **Stickiness.** A replica that has heard from a leader within the minimum election timeout grants neither a vote
 //!   nor a pre-vote, and ignores the term of the request. The only exception is an election that the leader itself
 //!   initiated (thesis 4.2.3, 6.4.1).
-//! * **Silent start.** After startup, a replica does not know when it last heard from a leader. So for one minimum
-//!   election timeout, it grants no votes and does not campaign. The only voter of a group does not need to wait.
+//! * **Silent start.** After startup, a replica does not know when it last heard from a leader. So for at least one
+//!   minimum election timeout, it grants no votes and does not campaign. The only voter of a group does not need to
+//!   wait.
 //!
 //! These rules must not lock out a replica whose term is greater than the leader's. That replica responds to the
 //! leader's messages with its own term, which makes the leader step down. A refused pre-vote also carries the term of
@@ -21,12 +22,12 @@
 //!   voter 3       34    40    46    52    58
 //! ```
 //!
-//! A new replica does not vote until its log has a configuration that includes it. It was created to replace another
-//! replica, and cannot know which majorities have been formed without it.
+//! A new replica does not vote until its log has a configuration that includes it. It may have been created to replace
+//! another replica, and cannot know which majorities have been formed without it.
 //!
-//! A replica also does not campaign while its own term or vote is being written. Vote requests are sent only after that
-//! write. If writes took longer than the election timeout, each campaign would otherwise be replaced by the next before
-//! its requests were sent, and the group would never elect a leader.
+//! An election timeout starts no campaign while the replica's own term or vote is being written. Vote requests are sent
+//! only after that write. If writes took longer than the election timeout, each campaign would otherwise be replaced by
+//! the next before its requests were sent, and the group would never elect a leader.
 
 use crate::interface::effects::{Effect, WriteId};
 use crate::interface::entry::{HardState, Position};

@@ -80,7 +80,8 @@ impl Replica {
 
     /// Copies the `Plan` of the current configuration into `new_configuration`. The plan records each learner's intent
     /// (whether it is meant to become a voter), and the greatest replica number used so far. Each new learner inherits
-    /// the intent of the old learner on its node. The greatest number is kept so that no number is reused.
+    /// the intent of the old learner on its node, except that `Demoted` becomes `Passive`. The greatest number is kept
+    /// so that no number is reused.
     fn with_plan_kept(&self, new_configuration: Configuration) -> Configuration {
         let before = self.configuration();
         if before.is_plain() && new_configuration.is_plain() {

@@ -1,9 +1,9 @@
 //! Sends the leader's heartbeats, and omits them when appends can do their job.
 //!
 //! A *round* is a sequence number that the leader puts in its requests and the members echo. By echoing a new round, a
-//! member confirms that it still follows the leader. The leader starts a round at least once per heartbeat interval. An
-//! idle leader uses heartbeats for that. A busy leader saves these messages by starting the round with an append that
-//! goes to all members anyway:
+//! member confirms that it still follows the leader. The leader starts a round at least once per heartbeat interval,
+//! unless the group has stopped its heartbeats (see `quiescence`). An idle leader starts rounds with heartbeats. A busy
+//! leader saves these messages by starting the round with an append that goes to all members anyway:
 //!
 //! ```text
 //!   idle   H─────H─────H─────H─────H─────H       H  a heartbeat

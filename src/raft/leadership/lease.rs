@@ -5,8 +5,8 @@
 //!
 //! A *round* is a sequence number that the leader puts in its requests. A member that echoes a round has heard from the
 //! leader after that round started. Its response also states a period during which it will neither vote nor campaign,
-//! even if it restarts (leader stickiness, see `election`). The lease lasts as long as that period has not ended for a
-//! quorum.
+//! even if it restarts (leader stickiness, see `election`). The exception is an election that the leader itself
+//! initiates, which ends the lease. Otherwise the lease lasts as long as the period has not ended for a quorum.
 //!
 //! Only echoed rounds count. The leader's count of ticks since it last heard from a member proves nothing, because that
 //! count is reset when an idle group resumes its heartbeats.

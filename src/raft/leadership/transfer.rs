@@ -148,8 +148,8 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Steps down immediately. If a voter has responded recently and has the whole log, the leader first asks that
-    /// voter to campaign.
+    /// Steps down immediately. If a voter has responded recently, has the whole log, and is not excluded from quorums,
+    /// the leader first asks that voter to campaign.
     pub(crate) fn hand_over(&mut self, effects: &mut Vec<Effect>) {
         let message = Message::TimeoutNow(TimeoutNow {
             term: self.hard_state.term,

@@ -206,7 +206,8 @@ impl Replica {
 /// The reason why an election starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ElectionCause {
-    /// The election timeout expired without a message from a leader.
+    /// The election timeout expired without a message from a leader, or this replica is the only voter and need not
+    /// wait.
     Timeout,
     /// The leader initiated the election, usually to transfer leadership (thesis 3.10).
     Transfer,

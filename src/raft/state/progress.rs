@@ -64,8 +64,8 @@ pub struct MemberProgress {
     pub in_flight_bytes: u64,
     /// The time since the member last responded to a new round of heartbeats or appends.
     pub silent: Ticks,
-    /// For how long after hearing from the leader the member refuses to vote for other candidates (leader stickiness).
-    /// `None` if the member has not reported that yet.
+    /// For how long after hearing from the leader the member refuses to vote for other candidates (leader stickiness),
+    /// except in an election that the leader initiates. `None` if the member has not reported that yet.
     pub sticky_ticks: Option<Ticks>,
     /// Whether the member has reported that its state machine is applying entries.
     pub applies: bool,

@@ -93,7 +93,8 @@ codes! {
     ShardFailed = 107, Bug, "a shard failed";
     /// A node of an earlier release could not register its I/O buffers with the kernel. Its writes are still correct.
     BuffersNotRegistered = 108, Done, "buffers are not registered";
-    /// A shard did not finish its shutdown in time, and the node stopped waiting for it.
+    /// A shard did not finish its shutdown in time, and the node stopped waiting for it. Also reported when a stopping
+    /// shard drops tasks that still wait for the disk.
     StopTooLong = 109, Done, "a shard did not stop in time";
 
     /// Another process uses the data directory.
@@ -271,7 +272,8 @@ codes! {
     DamagedReplica = 210, Done, "a replica is damaged";
     /// The machine of a group cannot apply an entry. The replica applies no more entries.
     StoppedMachine = 211, Done, "the machine of a group stopped";
-    /// The disk of the log is almost full, or the log cannot free its oldest segment file.
+    /// The disk of the log is almost full, or the log cannot free its oldest segment file. The command line also uses
+    /// this code for a `NoSpace` refusal, which can be caused by full memory.
     LittleSpace = 212, NotReached, "little space for the log";
     /// According to group 0, this node has a replica that none of the node's logs contains.
     LostReplica = 213, Done, "a replica is lost";
@@ -353,7 +355,8 @@ codes! {
     /// The code of a query has panicked.
     QueryPanicked = 259, Done, "a query panicked";
 
-    /// A door or gateway would be open to other hosts without authentication, and `--insecure` was not given.
+    /// A door or gateway would be open to other hosts without authentication, and `--insecure` was not given. Also used
+    /// when the door of `margay dev` would let other hosts bypass TLS.
     DoorExposed = 260, Configuration, "the door would be open to the network";
     /// The address of a door or gateway is in use, or this host does not have it.
     DoorNotListening = 261, Configuration, "the door cannot listen on its address";

@@ -1,8 +1,8 @@
 //! Defines the server's fixed limits, and asserts the relations that must hold between them.
 //!
 //! Every queue, batch, window, table and cache that outlives a turn has a limit, so that overload cannot exhaust a
-//! node. The comment of such a limit says what happens when it is reached, and names the test that shows it. Names such
-//! as `Overloaded` are the refusals (error responses) of `margay_wire`.
+//! node. The comment of such a limit usually says what happens when it is reached, and names a test that shows it.
+//! Names such as `Overloaded` are the refusals (error responses) of `margay_wire`.
 //!
 //! The comments use these terms:
 //!
@@ -13,7 +13,7 @@
 //! * A *machine* is a state machine, and a *checkpoint* is a snapshot of its state.
 //! * *Group 0* is the Raft group that stores the cluster's metadata. A *keyspace* is a named set of other groups.
 //!
-//! Limits that concern only one component are defined there:
+//! Some limits that concern only one component are defined there:
 //!
 //! * `margay_node::runtime::limits` — sockets, mailboxes and threads.
 //! * `margay_machine::Limits` — sessions and their outputs; each group has its own.
@@ -211,7 +211,8 @@ const _: () = assert!(
 // Checkpoints.
 
 /// At startup, a checkpoint larger than `1 / DEFERRED_BUILD_SHARE` of a segment is loaded in the background, so that
-/// other groups need not wait for it.
+/// other groups need not wait for it. This does not apply to group 0, or to a checkpoint that is larger than the memory
+/// left for states.
 /// Test: `a_small_group_answers_while_the_machine_of_a_large_one_is_built`.
 pub const DEFERRED_BUILD_SHARE: u64 = 32;
 /// Size of the chunks in which a checkpoint is written and sent.
@@ -234,8 +235,9 @@ pub const CHECKPOINT_DELAY_NS_MAX: u64 = 10_000_000_000;
 /// A checkpoint is not postponed for overdue timers once the log holds this many bytes of entries. This keeps the
 /// delays of several groups from adding up.
 pub const CHECKPOINT_DELAY_BYTES_MAX: u64 = 1_024 * MIB as u64;
-/// When more segments than this are in use, the groups with data in the oldest segment are asked for a checkpoint.
-/// Otherwise an idle group would keep that segment from being freed forever.
+/// When more segments than this are in use, the groups with data in the oldest segment can be asked for a checkpoint.
+/// Otherwise an idle group would keep that segment from being freed forever. `Log::groups_to_checkpoint` decides, and
+/// also weighs the size of the entries against that of the checkpoints.
 /// Test: `an_idle_group_does_not_hold_the_oldest_segment_for_ever`.
 pub const SEGMENTS_BEFORE_CHECKPOINT: usize = 3;
 /// The limit that replaces `SEGMENTS_BEFORE_CHECKPOINT` when the log is short of space. It exempts only the segment
@@ -280,10 +282,12 @@ pub const QUIESCE_AFTER_TICKS: u64 = 100;
 
 // Limits on the requests that a leader accepts from clients.
 
-/// Maximum number of commands of one group that are appended but not yet applied. More are refused with `Overloaded`.
+/// Number of a group's entries that are appended but not yet applied, at which its leader refuses further commands. The
+/// refusal is `Overloaded`, or `NoSpace` if space is short too.
 /// Test: `closing_without_end_does_not_bring_a_shard_down`.
 pub const PROPOSALS_MAX: usize = 16_384;
 /// Maximum total size of a group's commands that are appended but not yet applied. More are refused with `Overloaded`.
+/// A lower limit applies when little memory is free: see `shard::capacity::marks`.
 /// Test: `what_is_under_way_has_a_bound_in_bytes`.
 pub const PROPOSAL_BYTES_MAX: usize = 64 * MIB;
 
@@ -294,6 +298,9 @@ pub const PROPOSAL_BYTES_MAX: usize = 64 * MIB;
 pub const PROPOSAL_MS_MAX: u64 = 500;
 /// Maximum number of requests of one group that wait for an entry to be applied, including retries that wait for the
 /// same entry as their original. More are refused with `Overloaded`.
+///
+/// The same limit applies separately to applied commands that wait for the receipts of their events. More of those are
+/// refused with `NotReady`.
 /// Test: `repeating_without_end_finds_an_end`.
 pub const WAITERS_MAX: usize = 2 * PROPOSALS_MAX;
 /// Maximum number of sessions attached to one connection. More are refused with `TooManySessions`.
@@ -411,8 +418,8 @@ pub const LOADS_MAX: usize = 32;
 /// Test: `the_followers_of_many_groups_all_have_their_turn`.
 pub const LOADS_FOR_FOLLOWERS_MAX: usize = LOADS_MAX / 4 * 3;
 const _: () = assert!(LOADS_FOR_FOLLOWERS_MAX < LOADS_MAX);
-/// Maximum size of one disk read from a segment, unless a single batch is larger. The rest needs another read. Reads
-/// must be short, because durable writes wait in the device's queue until a read is done.
+/// Maximum size of one disk read of entries from a segment, unless a single batch is larger. The rest needs another
+/// read. Reads must be short, because durable writes wait in the device's queue until a read is done.
 /// Test: `neighbouring_batches_are_read_at_once`.
 pub const LOAD_SPAN_BYTES_MAX: usize = 128 * KIB;
 /// Largest gap between two batches that are still fetched with a single read. Skipping a smaller gap with a second read
@@ -449,7 +456,8 @@ pub const CATCH_UP_START_ENTRIES: u64 = 16 * 1024;
 /// A catch-up ends when the follower lacks no more than this many entries. Normal replication then takes over.
 pub const CATCH_UP_END_ENTRIES: u64 = 1024;
 
-/// Interval between two checks that the files of all segments still exist.
+/// Interval between two checks that the files of all segments still exist. If a check finds a file missing, the next
+/// check is due at once.
 /// Test: `a_deleted_segment_is_written_again_from_memory`.
 pub const SEGMENT_FILES_POLL_NS: u64 = 1_000_000_000;
 /// Period within which every segment of a log is read again to detect damage: a week.
@@ -519,7 +527,8 @@ pub const STREAM_BACKOFF_NS_MIN: u64 = 1_000_000_000;
 /// Maximum backoff before a member receives another checkpoint. See [`STREAM_BACKOFF_NS_MIN`].
 pub const STREAM_BACKOFF_NS_MAX: u64 = 64_000_000_000;
 /// A machine state below this size is deallocated on the shard's thread. A larger state is deallocated on a background
-/// thread.
+/// thread. A machine that keeps log entries can also have data that the shard frees in steps: see
+/// [`DROPPED_VALUES_PER_STEP`].
 pub const INLINE_DROP_BYTES_MAX: u64 = 1 << 20;
 
 // Returning leadership to the preferred leader of each group, so that leaders are spread evenly.

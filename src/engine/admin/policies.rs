@@ -4,8 +4,8 @@
 //! * Its *preferred leader* is the node that should lead it.
 //!
 //! A group may have a single replica because an operator asked for that, or because the cluster had only one node. It
-//! may grow only in the second case, so only then does it get a replica target. The leader of group 0 acts on the
-//! policies: see `shard::control::changes`.
+//! may grow only in the second case. So a new group gets a replica target only if the request names no number of
+//! replicas. The leader of group 0 acts on the policies: see `shard::control::changes`.
 
 use super::system::System;
 use crate::limits::REPLICAS_DEFAULT;

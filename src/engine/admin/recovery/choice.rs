@@ -23,7 +23,8 @@ pub struct RecoveryOptions {
     pub may_lose_committed: bool,
     /// Whether a group with no surviving replica may restart without any data (`--empty`).
     pub may_start_empty: bool,
-    /// The nodes on which a group may restart empty. If the list is empty, any reachable node may be chosen.
+    /// The nodes on which a group may restart empty. If the list is empty, any reachable node may be chosen. A
+    /// reachable node in `keep` takes precedence over the list.
     pub restart_nodes: Vec<NodeId>,
 }
 

@@ -60,8 +60,8 @@ const DOWN_TICKS: u64 = 100;
 /// The time of silence after which a node counts as away. A replica that was to move to such a node goes to another
 /// node instead, unless an operator chose the target.
 const AWAY_TICKS: u64 = 3_000;
-/// The minimum interval between plans while groups are changing their members. A plan visits all groups, so it is
-/// expensive.
+/// The minimum interval between routine plans while groups are changing their members. A plan visits all groups, so it
+/// is expensive. Some events, such as a change in a node's liveness, request a plan at once.
 const PLAN_TICKS: u64 = 100;
 /// The maximum number of placement edits in one log entry. It keeps the entry far below the size limit of a command.
 const EDITS_PER_ENTRY: usize = 256;

@@ -1,5 +1,5 @@
-//! Schedules the *steps* that the leader of group 0 (the metadata group) sends to the leaders of other groups. A step
-//! asks a group to move to its *wanted* members, and to report. A *query step* only asks for the report.
+//! Schedules the *steps* that the leader of group 0 (the metadata group) sends to the leaders of the groups, including
+//! itself. A step asks a group to move to its *wanted* members, and to report. A *query step* only asks for the report.
 //!
 //! New replicas must be filled with data, so changing all groups at once would overload the nodes. This queue lets many
 //! groups change in parallel, but limits their number for each node.

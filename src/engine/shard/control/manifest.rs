@@ -147,7 +147,7 @@ impl<D: Disk> Manifest<D> {
 
     /// Starts a write which records that the node has created its replicas for all entries of group 0 up to `created`.
     /// `stamp` identifies the groups that this entry created. If a cluster is being formed, the same write makes the
-    /// node a member.
+    /// node a member. Does nothing unless `can_write` holds.
     pub(crate) fn write_creations<S: Environment<Disk = D>>(
         &mut self,
         system: &SystemGroup<'_, S>,

@@ -7,8 +7,8 @@ use margay_wire::admin::NodeEnd;
 /// The reason why a shard cannot continue. The process then ends.
 #[derive(Debug, thiserror::Error)]
 pub enum ShardError {
-    /// An operation on the log or on the node's manifest (the file with its identity) failed. Votes and entries that
-    /// were already acknowledged remain valid, but the shard cannot acknowledge new ones.
+    /// A disk operation failed, for example on the log or on the node's manifest (the file with its identity). Votes
+    /// and entries that were already acknowledged remain valid, but the shard cannot acknowledge new ones.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// This node's replica of group 0, which stores the cluster's metadata, has diverged from the majority. The node's

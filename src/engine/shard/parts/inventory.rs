@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(crate) struct GroupInventory {
     /// The latest census. It is `None` while the cluster's version is too old to have stamps. After a restart, it is
     /// also `None` until the local replica of group 0 has replayed the creations that this node has already carried
-    /// out.
+    /// out. Shard 0 discards it when it rolls back the node's manifest after a forced recovery of group 0.
     census: Option<Arc<Census>>,
     /// The census covers all group ids up to this one, whatever the index at which they were created. That matters
     /// after a forced recovery of group 0: a lost entry may have created a group at an index that the census never

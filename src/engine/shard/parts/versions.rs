@@ -103,8 +103,11 @@ impl ManifestFormat {
         self.written >= needed
     }
 
-    /// Returns whether the manifest already has the format of these rules. That shows that the rules were in force on
-    /// this node, even if its replica of the cluster's metadata is damaged.
+    /// Returns whether the manifest already has the format of these rules. The answer does not depend on the node's
+    /// replica of the cluster's metadata, which may be damaged.
+    ///
+    /// It does not prove that the rules are in force. The format is raised before the first record that needs it is
+    /// written, and some rules share a format.
     pub(crate) fn knows(self, rules: Rules) -> bool {
         self.written >= node_manifest::format_of(rules)
     }

@@ -9,9 +9,11 @@
 //!   writes    [a]      [b c d]  [e f]   [g]      [h]       an idle log writes at once, a busy one evenly
 //! ```
 //!
+//! A full batch waits only for the budget, not for the interval.
+//!
 //! Pacing must not disturb elections. So votes and the first entry of a term are never held back, and no batch is held
 //! for longer than `hold_ns_max`. If the budget would require a longer hold, the log writes anyway and *overdraws* the
-//! budget. Its leaders then refuse commands until the budget has caught up.
+//! budget. Until the budget has caught up, a leader that already has requests in flight refuses further commands.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::{DiskBudget, ReadyBatches, Sequence};

@@ -62,7 +62,7 @@ impl Repairs {
         self.damaged.iter_mut().find(|it| it.group == group)
     }
 
-    /// Forgets a replica that no longer needs a repair, because it is intact again or its group was deleted.
+    /// Forgets a replica that no longer needs a repair, because it is intact again, or was replaced or deleted.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.damaged.retain(|damaged| damaged.group != group);
         self.pending.forget(group);

@@ -120,7 +120,8 @@ impl PendingRepairs {
         self.waiting.remove(&group).map(|repair| repair.damage)
     }
 
-    /// Forgets the repair of a replica. Called when the replica has been read or replaced, or its group was deleted.
+    /// Forgets the repair of a replica. Called when the read of the replica has ended or failed, and when the replica
+    /// is replaced or deleted.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.waiting.remove(&group);
         self.reading.remove(&group);

@@ -228,7 +228,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Starts a background write of the copy, if the files are out of date.
+    /// Starts a background write of the copy, if the files are out of date. Only shard 0 writes, one write at a time,
+    /// and only once the manifest has the format of `Rules::MEMBERS`.
     pub(crate) fn persist<S: Environment<Disk = D>>(&mut self, context: &mut ShardContext<S>) {
         if context.facts.shard != ShardId::FIRST
             || !self.is_unwritten

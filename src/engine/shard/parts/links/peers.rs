@@ -491,8 +491,8 @@ impl Peers {
         outbox.send_peer(route.peer, &self.scratch);
     }
 
-    /// Passes the collected messages to the outbox. Called at the end of a turn. Drops the messages for a peer whose
-    /// send queue is full.
+    /// Passes the collected messages to the outbox. Called at the end of a turn, and also when a peer has connected.
+    /// Drops the messages for a peer whose send queue is full.
     pub(crate) fn flush(&mut self, outbox: &mut impl Outbox) {
         for (peer, link) in &mut self.links {
             if link.messages.is_open() {

@@ -46,7 +46,8 @@ pub(crate) struct OtherHistories {
     removed: BTreeSet<GroupId>,
 }
 
-/// How long a rival is remembered after its last invitation. A rival repeats its invitations several times a second.
+/// How long a rival is remembered after its last invitation. A rival repeats its invitations, with pauses of
+/// `INVITATION_PAUSE_NS`.
 const RIVAL_NS: u64 = 5_000_000_000;
 
 /// A history of another replica that is not a prefix of the local history.

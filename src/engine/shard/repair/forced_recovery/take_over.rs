@@ -300,9 +300,9 @@ impl TakeOvers {
 
     /// Makes the replica the only voter of its group, with a new learner on each other node that had a member.
     ///
-    /// The group's sessions end, because the lost replicas may have had commands of those sessions that were already
-    /// answered. Returns `NotReady` when the take-over has begun, so that the operator repeats the request until it is
-    /// done.
+    /// The group's sessions are detached from their connections, so their clients must attach them again. That is
+    /// needed because the lost replicas may have had commands of those sessions that were already answered. Returns
+    /// `NotReady` when the take-over has begun, so that the operator repeats the request until it is done.
     pub(crate) fn take_over<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -410,6 +410,9 @@ fn may_back_lease<S: Environment>(groups: &Groups, context: &ShardContext<S>, id
 
 /// Ensures that a replica never votes again, even if it is damaged and other members repair it later. Returns `false`
 /// if that cannot be written to the log now.
+///
+/// Writes nothing, and returns `true`, for a replica that is split or quarantined (`Group::is_set_aside`), or whose
+/// damage has no known details.
 pub(crate) fn stand_aside<S: Environment>(
     replicas: &mut Replicas<'_, S>,
     id: GroupId,

@@ -2,15 +2,16 @@
 //! follower that is far behind.
 //!
 //! Catch-ups use the same disks and CPU cores as the commands of clients, and would slow those down. So each piece gets
-//! a *time slot*, whose length is the piece's size divided by the current speed, and the next piece waits until that
-//! slot has ended. Slots are also booked in a schedule that all shards of the node share, so shards that send at the
-//! same time take turns.
+//! a *time slot*, and the next piece waits until that slot has ended. The slot's length is the piece's size divided by
+//! the current speed. If limits are configured for the disk, they lengthen or replace that time. Slots are also booked
+//! in a schedule that all shards of the node share, so shards that send at the same time take turns.
 //!
 //! A piece needs no slot in these cases:
 //!
 //! * The group's log grows during the catch-up. For each new entry, two entries may be sent without a slot. Otherwise
 //!   the follower could fall further behind.
-//! * The group depends on the follower to commit entries, or to free log space.
+//! * The group may depend on the follower to commit entries.
+//! * The shard's log is short of space.
 //! * The shard's log has written nothing for a while, so there is no foreground work to protect.
 
 use crate::limits::{CATCH_UP_BURST_NS, CATCH_UP_IDLE_TIMEOUT_NS, CATCH_UP_PIECE_BYTES};
@@ -37,7 +38,7 @@ pub(super) enum SendPermit {
     Paced,
     /// The log is growing, and the piece is needed so that the follower does not fall further behind.
     KeepUp,
-    /// The group depends on the follower, or there is no foreground work to protect.
+    /// The group may depend on the follower, the log is short of space, or there is no foreground work to protect.
     Unpaced,
 }
 

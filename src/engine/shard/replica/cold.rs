@@ -180,8 +180,8 @@ pub(crate) enum ColdResult<D: Disk> {
         group: GroupId,
         result: Result<Box<DecodedState>, DecodeFailure>,
     },
-    /// The number of bytes that the log can still take before it is full, measured for an operator's request about
-    /// resource usage.
+    /// The number of bytes that the log can still take before it counts as short of space (`SpaceLevel::Soft`),
+    /// measured for an operator's request about resource usage.
     DiskSpace(Requester, u64),
     /// The number of bytes by which the log can grow on disk.
     FreeBytes(u64),

@@ -307,7 +307,8 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Stops the shard with `error`. Nothing is sent or applied at the end of this turn. Only the first error is kept.
+    /// Stops the shard with `error`. If this is called before `Shard::end_turn` begins, that function sends and applies
+    /// nothing. Only the first error is kept.
     pub(crate) fn fail(&mut self, error: ShardError) {
         self.shard_error.get_or_insert(error);
     }

@@ -407,8 +407,9 @@ impl Group {
             reason,
         ));
         self.checkpoints.unusable_reason = Some(reason.into());
-        // Ignore the leader's offers for a while, unless the checkpoint came from an operator. A damaged backup does
-        // not imply that a leader's checkpoint is unusable too.
+        // Ignore the leader's offers for a while, unless the current stream is from an operator. A damaged backup does
+        // not imply that a leader's checkpoint is unusable too. If `try_install` has already removed the stream, its
+        // source is unknown here, and the offers are ignored.
         let incoming = self.checkpoints.incoming.as_ref();
         if incoming.is_none_or(|it| it.source == StreamSource::Leader) {
             self.delay_refill(context);

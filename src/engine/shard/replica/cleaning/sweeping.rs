@@ -223,8 +223,9 @@ impl<S: Environment> ShardContext<S> {
 }
 
 /// Returns the groups that should take a checkpoint, so that entries which they have released can be reclaimed. A group
-/// qualifies if it has released many bytes, or the last entry of an old machine version. It also qualifies if
-/// `relocation` is waiting for its checkpoint.
+/// that this shard leads qualifies if it has released many bytes, or the last entry of an old machine version. Any
+/// group qualifies if disk space is short and it has released a quarter of a log segment, or if `relocation` is waiting
+/// for its checkpoint.
 ///
 /// The usual trigger for a checkpoint counts appended bytes. That is not enough here, because one small command can
 /// release gigabytes.

@@ -2,7 +2,7 @@
 //! number before that.
 //!
 //! A leader that accepted every command would fill its disk or memory, or would answer after the clients have given up.
-//! So a command must pass these checks, and gets the refusal in the right column if it fails:
+//! So a command must pass these checks, and usually gets the refusal in the right column if it fails:
 //!
 //! ```text
 //!   1  disk and memory have free space                            NoSpace
@@ -147,8 +147,8 @@ impl Leader<'_> {
         self.admit_if(context, has_space)
     }
 
-    /// Checks that there is capacity for one more entry that will free space. Such an entry may use the log's reserve,
-    /// which is the space that ordinary entries must leave free.
+    /// Checks that there is capacity for one more entry that may use the log's reserve, which is the space that
+    /// ordinary entries must leave free. Used for the commands to the cluster's metadata group that set `IS_UPKEEP`.
     pub(crate) fn admit_with_reserve<S: Environment>(
         &self,
         context: &mut ShardContext<S>,

@@ -42,8 +42,8 @@ pub(super) enum LoadState {
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Starts a background read of the entries from `first` to `last`, or of as many as one turn may apply. The caller
-    /// must already hold a read slot.
+    /// Starts a background read of the entries from `first` to `last`, or of as many as one group may apply in a turn.
+    /// The caller must already hold a read slot.
     pub(crate) fn load(
         &mut self,
         (group, replica): (GroupId, ReplicaNumber),

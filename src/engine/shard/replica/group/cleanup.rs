@@ -8,8 +8,9 @@
 //! * *Ticks*, which are empty entries that let the machine's timers fire. Machines use timers to finish a large
 //!   deletion.
 //!
-//! Timers could also go on forever and fill the log, so ticks are rationed. The leader grants a limited number of ticks
-//! after each cleanup, and whenever it admits a client's command that needs no space.
+//! Timers could also go on forever and fill the log, so ticks for timers are rationed. The leader grants a limited
+//! number of ticks after each cleanup. It also grants them when it admits a client's command that needs no space, but
+//! such a command does not top up an earlier grant.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};

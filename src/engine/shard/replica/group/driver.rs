@@ -200,7 +200,7 @@ impl Group {
     }
 
     /// Notifies the core that the disk has not completed a write of any group for `stalled` ticks. A leader may then
-    /// transfer its leadership.
+    /// step down.
     pub(crate) fn on_stalled_disk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

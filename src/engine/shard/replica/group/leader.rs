@@ -349,7 +349,8 @@ impl Group {
             return;
         };
         self.tick_before_hand_over(context);
-        // The result can be ignored. The call fails only if a transfer is already in progress or leadership is lost.
+        // The result is ignored. The call fails if a transfer is already in progress, if leadership is lost, or if a
+        // membership change in progress takes away the candidate's vote.
         let _ = self.call_core(context, |core, effects| core.transfer(to, effects));
     }
 }

@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 const SPARE_BYTES: usize = OUTPUT_BYTES_MAX + (64 << 10);
 
 /// The limit on the bytes of events that were sent to a session but not acknowledged. If another shard owns the
-/// connection, this limit is the only backpressure.
+/// connection, this shard cannot see the connection's send buffer, so it relies on this limit to notice a slow client.
 const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
 
 /// The result of `try_send_events`.

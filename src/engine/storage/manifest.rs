@@ -18,8 +18,8 @@
 //! covers the bytes from `format` to the end of the body, and the bytes after the body are ignored.
 //!
 //! The header is the same in every format, so an older version of Margay recognises a newer file, and refuses it with a
-//! clear error. The format number also stands for the kinds of records in the logs. It is raised just before the first
-//! record of a new kind is written. Until then, an older version can still open the directory.
+//! clear error. The format number of a node's manifest also stands for the kinds of records in the logs. It is raised
+//! just before the first record of a new kind is written. Until then, an older version can still open the directory.
 
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::{Disk, OpenMode};

@@ -34,7 +34,8 @@ pub struct LogOptions {
     pub retained_bytes: usize,
     /// How many durable writes may be in progress at once.
     pub writes_in_flight: usize,
-    /// The minimum time between the starts of two durable writes. It does not apply if a batch is full.
+    /// The minimum time between the starts of two durable writes. The shard's `WritePacer` enforces it, and makes
+    /// exceptions, such as for full batches and votes.
     pub write_interval_ns: u64,
     /// The number of preallocated (spare) segments to keep ready. This excludes the *reserve*, a further spare that is
     /// set aside for votes and checkpoints on a full disk.
@@ -92,7 +93,8 @@ impl LogOptions {
     }
 
     /// Returns these options adapted to a log whose segments have `segment_bytes`. The limits for batches and records
-    /// are lowered as far as needed to fit into a segment. The shard refuses larger records before they reach the log.
+    /// are lowered as far as needed to fit into a segment. The shard does not check records against the lowered limit,
+    /// and appending a record that fits into no batch panics.
     #[must_use]
     pub fn fitted_to(self, segment_bytes: u64) -> Self {
         let space = usize::try_from(segment_bytes).unwrap_or(usize::MAX);

@@ -12,7 +12,7 @@
 //!   3 or more   free      everything is accepted
 //!   2           soft      leaders refuse ordinary commands
 //!   1           hard      followers refuse appends (except in group 0), because only the reserve is left
-//!   0           reserve   the reserve is in use for hard states, head records, checkpoints and restarts
+//!   0           reserve   the reserve is in use, for example for hard states, head records and checkpoints
 //! ```
 //!
 //! *Head records* repeat each group's term, vote and log position in every segment, so that older segments can be
@@ -64,9 +64,9 @@ pub enum SpaceLevel {
 enum SpacePurpose {
     /// Records that can wait. They may not use the reserve.
     Ordinary,
-    /// Records that free space, such as checkpoints. On a full disk they may use the whole reserve, except for the end
-    /// of the last segment. That part is left for hard states, so that a checkpoint which is larger than the reserve
-    /// does not stop the node.
+    /// Records that free space, such as checkpoints, and other records that must not wait for free space. On a full
+    /// disk they may use the whole reserve, except for the end of the last segment. That part is left for hard states,
+    /// so that a checkpoint which is larger than the reserve does not stop the node.
     Reclamation,
     /// Head records and witnesses. They are small, and no segment can be freed without them.
     Heads,
@@ -121,7 +121,7 @@ impl<D: Disk> Log<D> {
 
     /// Returns whether records of `bytes` bytes fit, like [`Self::make_space`], but may use the reserve on a full disk
     /// and ignores the limit of the index. Call this before writing records that help to free space, such as a
-    /// checkpoint.
+    /// checkpoint, or that must not wait for free space, such as a membership change.
     #[must_use]
     pub fn make_space_using_reserve(&mut self, bytes: usize) -> bool {
         self.has_segment_space(bytes, SpacePurpose::Reclamation) && self.make_memory_space(bytes)

@@ -3,8 +3,8 @@
 //! A group may not vote for a long time. Without head records, the old segment with its last hard state could not be
 //! freed. Once a newer segment has a head record of every group, older segments are not needed for hard states.
 //!
-//! Head records are added to batches (disk writes) that are written anyway. Each batch gets a limited number, until
-//! every group has a head record in the current segment.
+//! Head records are normally added to batches (disk writes) that are written anyway, but an idle log writes extra
+//! batches for them. Each batch gets a limited number, until every group has a head record in the current segment.
 //!
 //! A replica's *recollections* are what it remembers of the other members. If it has any, they are repeated too, in a
 //! record before its head record.

@@ -175,8 +175,8 @@ impl<D: Disk> Log<D> {
     /// to `bytes_max` bytes, except that the first entry may exceed the limit.
     ///
     /// The future returns [`StorageError::Absent`] if the log does not have the first entry on disk,
-    /// [`StorageError::Record`] if an entry is damaged, and [`StorageError::Misplaced`] if a different record is at an
-    /// entry's address.
+    /// [`StorageError::Record`] if an entry is damaged, [`StorageError::Unreadable`] if a disk read fails, and
+    /// [`StorageError::Misplaced`] if a different record is at an entry's address.
     pub fn load(
         &self,
         group: GroupId,

@@ -12,9 +12,9 @@
 //! * If the segment contains a record that cancels older records, all older segments have been freed. For example, if
 //!   the segment with a truncation were freed first, recovery would bring the truncated entries back.
 //!
-//! The cancelling records are truncations, removals of replicas, checkpoints received from another member, forced
-//! recoveries, configuration entries and release marks. The first batch after a restart also cancels: it invalidates
-//! any remains of the previous run's writes that follow the last valid batch.
+//! The cancelling records are truncations, removals of replicas, checkpoints received from another member or a backup,
+//! forced recoveries, records that accept losses, configuration entries and release marks. The first batch after a
+//! restart also cancels: it invalidates any remains of the previous run's writes that follow the last valid batch.
 //!
 //! ```text
 //!   segment    1         2          3             4         5

@@ -19,7 +19,8 @@ use margay_types::{GroupId, Index};
 #[derive(Debug)]
 pub(crate) struct NextCheckpoint {
     pub(crate) at: Index,
-    /// The number of checkpoints that the replica has received from outside, rather than taken itself.
+    /// The number of checkpoints that the replica has received from outside, rather than taken itself. If this
+    /// checkpoint is being received, it counts too.
     pub(crate) stream_epoch: u64,
     pub(crate) chunks: Vec<RecordAddress>,
     /// The total size of the chunks written so far.

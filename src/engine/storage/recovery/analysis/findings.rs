@@ -33,7 +33,8 @@ pub struct Findings {
     pub unidentified: Vec<u64>,
     /// The number of damaged batches. A range of consecutive lost batches may count as one.
     pub(crate) damaged_count: usize,
-    /// The numbers of the segments that contain records which cancel older records, such as truncations.
+    /// The numbers of the segments that contain records which cancel older records, such as truncations, or damaged
+    /// records that might have done so.
     pub(crate) cancelling_segments: BTreeSet<u32>,
     /// Every replica in the log, by group.
     pub groups: Vec<RecoveredGroup>,

@@ -40,7 +40,7 @@ pub(crate) struct ScannedLog {
 /// How much of each batch is kept in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detail {
-    /// Everything except payloads.
+    /// Also a summary of the records. It omits bulk data, such as the payloads of commands.
     Records,
     /// Only what is needed to decide whether the batch is part of the log.
     Headers,
@@ -150,7 +150,8 @@ pub(crate) struct CollectedFacts {
     pub(crate) unidentified: Vec<u64>,
     /// The number of batches that are damaged or lost. A range of consecutive lost batches may count as one.
     pub(crate) damaged_count: usize,
-    /// The numbers of the segments that contain records which cancel older records, such as truncations.
+    /// The numbers of the segments that contain records which cancel older records, such as truncations, or damaged
+    /// records that might have done so.
     pub(crate) cancelling_segments: BTreeSet<u32>,
 }
 

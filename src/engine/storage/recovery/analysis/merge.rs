@@ -12,8 +12,8 @@
 //! * The hard states with the greatest term supply the vote. The last of them also supplies `standing` and `copied_to`.
 //!   Two different votes in one term are corruption.
 //! * A *pointer* completes a checkpoint (a snapshot). Pointers are ranked first by *stream epoch*, the number of
-//!   checkpoints received from other members so far, and then by index. The last pointer of the highest rank wins. The
-//!   pointer of a received checkpoint also removes the older entries.
+//!   checkpoints received from other members or a backup so far, and then by index. The last pointer of the highest
+//!   rank wins. The pointer of a received checkpoint also removes the older entries.
 //! * The removal of a replica discards everything that came before it.
 //! * A state machine may keep some entries as part of its state. The location of such an entry is remembered even if
 //!   the entry is truncated later. A later copy of the entry replaces that location.
@@ -395,8 +395,9 @@ impl MergedGroup {
         });
     }
 
-    /// Applies the pointer of a checkpoint that was received from another member. Entries up to the checkpoint that
-    /// were written before it was installed are removed. `pointer.tail` says whether the later entries stay.
+    /// Applies the pointer of a checkpoint that was received from another member or a backup. Entries up to the
+    /// checkpoint that were written before it was installed are removed. `pointer.tail` says whether the later entries
+    /// stay.
     fn replace_by_stream(&mut self, pointer: &CheckpointPointer) {
         let at = pointer.at.index;
         self.entries

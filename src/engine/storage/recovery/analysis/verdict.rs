@@ -1,8 +1,8 @@
 //! Decides whether each recovered replica may serve, or is damaged.
 //!
 //! Raft is safe only if a replica remembers its votes and the entries that it has acknowledged. So a replica that may
-//! have lost any of these does not serve until other members have helped to repair it. The verdict uses only what is
-//! certain without asking other nodes. The other replicas in the same log do not wait for the repair.
+//! have lost any of these does not serve until it has been repaired or replaced; see `shard::repair`. The verdict uses
+//! only what is certain without asking other nodes. The other replicas in the same log do not wait for the repair.
 //!
 //! This file uses these terms:
 //!
@@ -37,7 +37,7 @@ pub enum Damage {
     Configuration,
     /// Entries are missing, and no record describes them.
     Gap,
-    /// A term or a vote may be lost. The replica must not vote until it has asked all other members.
+    /// A term or a vote may be lost. The replica must not vote, and fetching entries cannot repair it.
     HardState,
     /// Two different votes were found in one term. No crash can cause this.
     TwoVotes,
@@ -45,7 +45,7 @@ pub enum Damage {
     Head,
     /// A truncation is lost, so entries that seem valid may have been deleted.
     Truncation,
-    /// A part of a checkpoint, or a related record, is lost. The replica needs a checkpoint from another member.
+    /// A part of a checkpoint, or a related record, is lost. Fetching entries cannot repair the replica.
     Checkpoint,
     /// The identity of the replica is unknown, or two records disagree about it.
     Creation,
@@ -290,8 +290,9 @@ fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentif
 }
 
 /// Drops the entries up to the newest pointer's floor, if the replica has ever installed a checkpoint from another
-/// member. That checkpoint replaced the replica's older entries, but its pointer may since have been damaged or
-/// superseded. Every later pointer has a floor at or above that checkpoint, so its floor can be used instead.
+/// member or a backup. That checkpoint replaced the replica's older entries, but its pointer may since have been
+/// damaged or superseded. Every later pointer has a floor at or above that checkpoint, so its floor can be used
+/// instead.
 fn drop_replaced_entries(merged: &mut MergedGroup) {
     let newest = merged.checkpoint.as_ref().map(|it| it.pointer);
     if let Some(pointer) = newest.filter(|pointer| pointer.stream_epoch > 0) {

@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 pub enum FlawKind {
     /// A segment is missing or too short.
     SegmentMissing,
-    /// A segment cannot be read completely.
+    /// Parts of a segment cannot be read, and the rest holds no batches.
     SegmentUnreadable,
     /// The header of a segment that holds batches is damaged.
     SegmentHeader,

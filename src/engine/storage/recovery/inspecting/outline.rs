@@ -85,7 +85,7 @@ pub struct BatchContents {
 /// The state of a batch's witness, which is the record that describes earlier durable batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WitnessState {
-    /// The batch has no witness.
+    /// The batch has no witness, or its header is unreadable.
     None,
     /// The witness is intact, and describes this many batches.
     Good(usize),

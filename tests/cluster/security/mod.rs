@@ -140,10 +140,14 @@ fn secure(cluster: &mut Cluster, certs: &Certs, shards: &[usize]) {
         certs.start(&mut node, "required", "node");
         cluster.nodes.push(node);
     }
+    let rate_limit = margay_client::operator::Deadline::after(std::time::Duration::from_secs(1));
     let nodes = cluster.endpoints().join(",");
     certs.administer(cluster, &format!("bootstrap --name prod --nodes {nodes}"));
     certs.administer(cluster, "keyspace create kv --machine map");
     certs.demand_said(cluster, "health", "HEALTHY");
+    // A node logs one refused connection in a second, and it has refused the plain text with which `start` polled it.
+    // On a fast host that second is not over yet, and the test's own first refusal would not be logged.
+    rate_limit.left().into_iter().for_each(crate::harness::pass);
 }
 
 fn secured(shards: &[usize]) -> (Cluster, Certs) {

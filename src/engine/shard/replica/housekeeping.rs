@@ -1,12 +1,12 @@
 //! Schedules the periodic work of groups, which no message triggers.
 //!
-//! A shard may have very many groups, and idle ones should cost nothing. So a group is visited only while it is in one
-//! of two lists:
+//! A shard may have very many groups, and idle ones should cost nothing. So the shard keeps two lists of the groups
+//! that need a visit:
 //!
 //! * **By time**: a leader must refresh or expire the client sessions of its group, and append an entry when a timer of
 //!   its state machine is due. Each such group is listed with the time at which the first of these is due.
 //! * **At intervals**: a group with a [`Task`] that is due is visited every [`HOUSEKEEPING_TICKS`], until no task is
-//!   due.
+//!   due. These visits also include the groups that keep the log from freeing a segment.
 //!
 //! Applying entries changes which work is due. So each time a group has had the chance to apply entries, the shard
 //! checks whether the group must be listed.
@@ -134,7 +134,8 @@ impl HousekeepingQueue {
         self.periodic.insert(group);
     }
 
-    /// Removes a group from both lists, because its replica on this shard has ended. `at` is its current due time.
+    /// Removes a group from both lists, because its replica on this shard is no longer active. `at` is its current due
+    /// time.
     pub(crate) fn forget(&mut self, group: GroupId, at: u64) {
         self.by_time.remove(&(at, group));
         self.periodic.remove(&group);

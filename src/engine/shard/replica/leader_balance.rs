@@ -19,7 +19,8 @@
 //! A transfer costs the group a new term, and a short time in which it accepts no proposals. So no transfer is started
 //! in these cases:
 //!
-//! * This node is stopping, or the group's members are changing.
+//! * This node is stopping, or a backup has paused the group.
+//! * The group's configuration is joint, or not committed yet.
 //! * The preferred leader is behind, unresponsive, out of space or not applying entries.
 //! * The preferred leader's node is draining or leaving.
 //! * An operator has chosen the current leader in this term.
@@ -147,8 +148,8 @@ pub(crate) fn refresh_policies<S: Environment>(groups: &Groups, context: &mut Sh
 }
 
 impl Group {
-    /// Handles an operator's request to transfer the leadership of this group to a given node. Commands wait during a
-    /// transfer, so the transfer begins only when that node has nearly the whole log.
+    /// Handles an operator's request to transfer the leadership of this group to a given node. Clients must retry their
+    /// commands during a transfer, so the transfer begins only when that node has nearly the whole log.
     pub(crate) fn on_transfer_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -7,7 +7,7 @@
 //! A shape is *in force* once group 0, the cluster's metadata group, has stored its fingerprint. That happens in two
 //! cases:
 //!
-//! * The machine's first keyspace is created.
+//! * The machine's first keyspace is created, and the cluster's version is at least `Rules::TRUST`.
 //! * An operator finalizes an upgrade, after all nodes have reported the same shape.
 //!
 //! If the shape in a leader's binary is in force and newer than the group's, the leader appends it to the group's log.

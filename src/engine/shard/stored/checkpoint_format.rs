@@ -53,7 +53,7 @@ impl Preamble {
     }
 }
 
-/// Encodes the preamble of a checkpoint: the creation record, and the current configuration with its index.
+/// Encodes the preamble of a checkpoint: the creation record, and the configuration at the checkpoint with its index.
 ///
 /// Since the cluster version [`Rules::HEALING`], the preamble does not identify the replica. All replicas then write
 /// the same bytes, so a member that is receiving a checkpoint can continue with another sender.
@@ -111,7 +111,7 @@ impl CheckpointHeader {
             if let Some((preamble, remaining)) = Preamble::take(&head)? {
                 break (preamble, head.len() - remaining.len());
             }
-            // The preamble spans more than one chunk, which happens if the machine's options are long.
+            // The preamble did not decode, so it may continue in the next chunk.
             head.extend(chunks.next()?);
         };
         head.drain(..head_bytes);

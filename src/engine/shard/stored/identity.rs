@@ -6,6 +6,9 @@
 //! * Group 0, the cluster's metadata group, is created from the *genesis*, which lists the first nodes of the cluster.
 //! * The first members of other groups are created by an entry of group 0.
 //! * Later members are created by an *invitation* from their group's leader.
+//! * A group that has lost all its replicas can restart empty, with one new replica.
+//!
+//! The same kind of record also marks a removed replica; see `is_tombstone`.
 //!
 //! The *rules* are the version of the cluster, and the *first rules* are its oldest version.
 //!

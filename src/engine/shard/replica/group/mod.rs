@@ -11,7 +11,7 @@
 //!   session   sessions, renewals, session_list; readers for sessions at followers
 //! ```
 //!
-//! Code that only a leader may run is a method of [`leader::Leader`].
+//! Most code that only a leader may run is a method of [`leader::Leader`].
 //!
 //! Invariants, which `invariants` asserts:
 //!

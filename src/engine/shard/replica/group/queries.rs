@@ -255,7 +255,8 @@ impl Group {
                 return;
             }
             self.reads.bytes -= pending.payload.len();
-            // A leader refuses a read only if too many reads are waiting. It must not redirect the client to itself.
+            // A leader usually refuses a read because too many reads are waiting. It must not redirect the client to
+            // itself.
             let refusal = match self.leader {
                 Some(_) => Refusal::Overloaded {
                     retry_after_ms: OVERLOADED_RETRY_MS,

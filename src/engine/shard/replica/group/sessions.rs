@@ -36,8 +36,9 @@ const NOT_READY: Refusal = Refusal::NotReady {
 /// value is a quarter of the shortest session timeout.
 const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
 
-/// The grace period in which a new leader expires no session. An election extends each session, but the total extension
-/// is limited. After several elections in a row, a client might otherwise have no time left to reach the new leader.
+/// The grace period in which a new leader expires no session, from `Rules::READERS` on. An election extends each
+/// session, but the total extension is limited. After several elections in a row, a client might otherwise have no time
+/// left to reach the new leader.
 const TERM_GRACE_NS: u64 = 500_000_000;
 
 impl Group {
@@ -469,7 +470,8 @@ impl Leader<'_> {
     }
 
     /// Appends a housekeeping entry, which is an entry that no client request waits for. Does nothing if the log has no
-    /// space or the append is refused. An expiry that was not appended stays due, and is retried.
+    /// space or the append is refused. If an expiry was not appended, `Host::due_for_expiry` reports the session again
+    /// later.
     pub(crate) fn append_housekeeping<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -5,7 +5,7 @@
 //!
 //! A new leader continues from the log time of the last entry, so the time since that entry is lost when a leader
 //! fails. Frequent changes of leader could thus postpone a deadline forever. To prevent that, an idle leader also
-//! appends ticks while timers or sessions exist:
+//! appends ticks while timers exist, or (from `Rules::READERS` on) while sessions exist:
 //!
 //! * one second after its election,
 //! * then at doubling intervals of up to a minute,

@@ -217,8 +217,8 @@ impl Leader<'_> {
 }
 
 /// Returns a warning for `health` if the log is full. The text names the groups that still need the oldest segment, and
-/// the member that lags most in each. Damaged groups are named first, because no segment is freed while a group is
-/// damaged.
+/// the member that lags most in each. Damaged groups are named first, because the log may hold segments for their
+/// repair.
 pub(crate) fn little_space_reason<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

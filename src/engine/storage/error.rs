@@ -64,8 +64,8 @@ pub enum StorageError {
         /// Why the header cannot be used.
         cause: SegmentError,
     },
-    /// The durable record of an entry is damaged. The entry must be repaired from other members. Until then, the
-    /// replica neither applies nor serves anything after that entry.
+    /// The durable record of an entry is damaged. A replica that still has to apply the entry cannot continue until it
+    /// is repaired from other members.
     #[error(
         "entry {index} of group {group} in segment {segment} at offset {offset_bytes}: {cause}"
     )]

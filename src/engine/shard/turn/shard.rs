@@ -373,7 +373,8 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Begins a graceful shutdown. From now on, the shard hands over its leaderships, including any that it gains
-    /// later. `is_ready_to_stop` says when the process may exit.
+    /// later. It pauses the handover while it waits for lost log segments to be rewritten. `is_ready_to_stop` says when
+    /// the process may exit.
     pub fn request_stop(&mut self) {
         self.stop.begin(self.context.alarms.tick());
         self.repairs.check_files(&self.context);

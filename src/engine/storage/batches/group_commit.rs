@@ -1,7 +1,8 @@
 //! Tracks a log's writes in flight, which batches are durable, and what the next witness must contain.
 //!
 //! A synchronous write costs nearly the same for one record as for a thousand. So only a few writes are in flight at a
-//! time, each in a *write slot*. The records that arrive meanwhile form the next batch. This needs no timer:
+//! time, each in a *write slot*. The records that arrive meanwhile form the next batch. This needs no timer, although
+//! the shard's `write_pacer` may delay a write further:
 //!
 //! ```text
 //!     appends   a b c   d e f g   h

@@ -122,7 +122,8 @@ impl OpenBatch {
     /// counting the segment header. Of these, `witness_bytes_max` are reserved for a witness.
     ///
     /// # Panics
-    /// Panics if the block has too little free space for the prefix and `bytes_max` bytes.
+    /// Panics if the block has too little free space for the prefix and `bytes_max` bytes. Also panics if `sequence` is
+    /// 0, or if the block's written part does not end at a multiple of `WRITE_UNIT_BYTES`.
     #[must_use]
     pub fn new(
         mut block: Block,

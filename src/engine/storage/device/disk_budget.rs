@@ -12,7 +12,8 @@
 //! * **Other reads and writes** may use two thirds, or all of it while the logs are idle. They are booked in small
 //!   pieces, so that a log write does not wait behind the whole of a large read.
 //! * Those other operations are either *urgent* or *background* I/O. **Background I/O** is limited further, to half of
-//!   the bandwidth and a quarter of the IOPS. It gets less while there is debt on the bandwidth.
+//!   the bandwidth and a quarter of the IOPS. It gets less while there is debt on the bandwidth. If only one of the two
+//!   limits is set, that share applies to each kind of background I/O separately.
 
 use super::background_io::Timeline;
 use crate::limits::{DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES};
@@ -100,8 +101,8 @@ impl DiskBudget {
             .max(self.bytes.ahead_ns(now_ns))
     }
 
-    /// Returns how long the disk needs for its debt plus a log write of `bytes`. Leaders refuse commands if this is too
-    /// long.
+    /// Returns how long the disk needs for its debt plus a log write of `bytes`. If this is too long, the leader of a
+    /// group that already has commands in flight refuses new commands.
     ///
     /// For a small write, only the bandwidth limit is considered. Such a write is one operation however many commands
     /// it holds, so refusing commands would not save any IOPS.

@@ -2,7 +2,7 @@
 //!
 //! Shards share no state, so shard 0 sends a query to each other shard, called a *sibling*. It then merges their parts
 //! of the answer with its own. This exchange is a *gather*. A sibling may hang or still be recovering, so after a
-//! timeout the gather ends with the parts that have arrived.
+//! timeout the gather ends with the parts that have arrived. A sibling with too many unanswered queries is not asked.
 
 use super::kept::{logs_part, merge_logs};
 use super::quorums::{merge_quorums, quorums_part};

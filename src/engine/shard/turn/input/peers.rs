@@ -80,8 +80,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Called when a connection to a peer is established. Only the groups that are on that shard of the other node are
-    /// affected.
+    /// Called when a connection to a peer is established. Of this shard's groups, only those that belong to that shard
+    /// of the other node are notified.
     pub fn on_peer_up(&mut self, peer: PeerId, boot_id: ProcessLife) {
         let (groups, context) = (&mut self.groups, &mut self.context);
         quiescence::wake_groups_with(groups, context, peer);
@@ -275,8 +275,8 @@ impl<S: Environment> Shard<S> {
     /// Handles the introduction of a node that has dialed this node.
     ///
     /// A caller is trusted less than a node that this node has dialed, because it may run on a copy of a data
-    /// directory. If such a copy has been through a forced recovery, its table is refused. Adopting that table would
-    /// shut down the real nodes.
+    /// directory. Its table is refused if `nodes::recovered_copy` concludes that it comes from a forced recovery of
+    /// such a copy. Adopting that table would shut down the real nodes.
     pub fn on_introduction_of_caller(&mut self, frame: &AnyFrame<'_>) {
         if let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
             && let Some(node) = nodes::recovered_copy(&self.context, &table)

@@ -1,7 +1,7 @@
 //! Adds replicas to a shard and removes them.
 //!
-//! A replica starts in one of three ways, and ends in one of two. *Group 0* is the Raft group that stores the cluster's
-//! metadata.
+//! The table shows the usual ways in which a replica starts and ends. *Group 0* is the Raft group that stores the
+//! cluster's metadata.
 //!
 //! ```text
 //!   starts   replica_creation, sibling_creation   group 0 has created the group
@@ -10,6 +10,9 @@
 //!   ends     census                               the group was deleted (or is unknown: the replica is quarantined)
 //!            tombstones                           the replica was removed from its group
 //! ```
+//!
+//! A replica also ends when an invited replica replaces it. An operator who forces the recovery of a group can discard
+//! a replica (`census`) or create an empty replica (`invitations`).
 //!
 //! `pending` tracks the creations in progress, and `lost` finds replicas that are missing. `step_routing` carries the
 //! membership orders of group 0 to the leaders, which carry them out in `replica::members`. The membership of *nodes*
@@ -86,7 +89,7 @@ impl Membership {
         self.pending.begin_after(created_up_to);
     }
 
-    /// Returns whether any replica is being created at the invitation of its leader.
+    /// Returns whether any replica is being created at the invitation of its leader, or to restart a lost group.
     pub(crate) fn has_invited(&self) -> bool {
         self.pending.has_invited()
     }
@@ -119,7 +122,8 @@ impl Membership {
         }
     }
 
-    /// Returns whether a replica of `group` is being created at the invitation of its leader.
+    /// Returns whether a replica of `group` is being created at the invitation of its leader, or to restart the group
+    /// after it was lost.
     pub(crate) fn has_invited_of(&self, group: GroupId) -> bool {
         self.pending.has_invited_of(group)
     }

@@ -77,13 +77,15 @@ impl PendingReplicas {
         self.is_stalled = false;
     }
 
-    /// Returns whether no creation is waiting for its record or for the manifest. Invited replicas are not considered.
+    /// Returns whether no creation is in `logging`, `logged` or `recording`, and `SiblingCreations::is_settled` holds.
+    /// Invited replicas are not considered.
     pub(super) fn is_idle(&self) -> bool {
         let is_here = self.logging.is_empty() && self.recording.is_empty();
         is_here && self.siblings.is_settled() && self.logged.is_empty()
     }
 
-    /// Returns whether a replica of this group is being created. Interrupted creations do not count.
+    /// Returns whether a replica of this group is being created. The creations in `interrupted` and `waiting` do not
+    /// count.
     pub(crate) fn has(&self, group: GroupId) -> bool {
         self.logging.contains_key(&group)
             || self.logged.contains_key(&group)

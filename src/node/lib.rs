@@ -22,8 +22,8 @@ pub mod runtime;
 /// Whether this is a release build. Other builds are for experiments and tests, and their speed is not representative.
 pub const IS_OPTIMISED: bool = !cfg!(debug_assertions);
 
-/// The version that a node reports. An unoptimised build has the suffix `+unoptimised`, which `margay status` shows and
-/// the load generator checks for.
+/// The version that a node reports to `margay status`. An unoptimised build has the suffix `+unoptimised`, which the
+/// load generator checks for.
 pub const VERSION: &str = match IS_OPTIMISED {
     true => env!("CARGO_PKG_VERSION"),
     false => concat!(env!("CARGO_PKG_VERSION"), "+unoptimised"),

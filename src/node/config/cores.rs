@@ -13,9 +13,9 @@ const ANYWHERE: &str = "anywhere:";
 /// The cores on which a node runs its shards, one shard per core.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cores {
-    /// Margay chooses the cores. An existing data directory keeps its number of shards. A new one gets shards on seven
-    /// eighths of the physical cores that the process may use within its CPU quota. It gets fewer if file descriptors
-    /// or disk space are short.
+    /// Margay chooses the cores. An existing data directory keeps its number of shards. A new one gets shards for seven
+    /// eighths (rounded up) of the physical cores that the process may use within its CPU quota. It gets fewer if file
+    /// descriptors or disk space are short, or if that would exceed the maximum number of shards.
     Auto,
     /// This number of shards, which are not pinned to cores. Meant for running several nodes on one host.
     Anywhere(usize),

@@ -7,11 +7,12 @@
 //! ```
 //!
 //! Each source provides values as text. [`Layers`] collects them together with their [`Source`], and [`Config`] holds
-//! the parsed values. Validation is strict. An unknown key is rejected with a suggestion of the most similar name, and
-//! an invalid value is rejected with its source. All [`Problems`] are reported at once. No setting weakens durability.
+//! the parsed values. Validation is strict. An unknown key is rejected, with a suggestion if a valid name is similar.
+//! An invalid value is rejected with its source. All [`Problems`] are collected in one pass. No setting weakens
+//! durability.
 //!
-//! Settings on which all nodes must agree are not defined here. They are stored in group 0, the Raft group that holds
-//! the cluster's metadata.
+//! Cluster-wide settings, such as `election_timeout`, are not defined here. They are stored in group 0, the Raft group
+//! that holds the cluster's metadata.
 
 mod cores;
 // `endpoint` and `size` are source files of the client. They are compiled here too, so that the server parses addresses
@@ -65,7 +66,8 @@ pub struct Config {
     /// `http.listen`: the address of the HTTP port for metrics, health probes and the status page. `None` if the port
     /// is off.
     pub http_listen: Option<SocketAddr>,
-    /// `http.hosts`: whether the HTTP port answers only requests for `localhost` or an IP address (the value `local`).
+    /// `http.hosts`: whether the HTTP port refuses requests for host names other than `localhost` and its subdomains
+    /// (the value `local`). Requests for an IP address are served either way.
     pub refuses_other_hosts: bool,
     /// `shards.cores`: the cores that run a shard (one of the node's per-core threads).
     pub cores: Cores,
@@ -103,9 +105,10 @@ pub struct LogConfig {
     pub in_flight_writes: u64,
     /// `log.write_interval_us`: the minimum time between two durable writes.
     pub write_interval_us: u64,
-    /// `log.segment_bytes`: the size of a segment, which is one file of the log.
+    /// `log.segment_bytes`: the size of a segment, which is one file of the log. An existing log keeps its size.
     pub segment_bytes: u64,
-    /// `log.spares`: the number of unused segments that are kept ready.
+    /// `log.spares`: the number of unused segments that are kept ready, besides the one that is reserved for
+    /// emergencies.
     pub spares: u64,
     /// `log.reserve_checkpoints`: whether disk space is reserved for the next checkpoints (snapshots of the machines'
     /// states).

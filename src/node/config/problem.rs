@@ -1,7 +1,8 @@
-//! The errors that are found in a node's settings. Each problem has its location, and may suggest the name that was
+//! The errors that are found in a node's settings. A problem usually has a location, and may suggest the name that was
 //! probably meant.
 //!
-//! All problems are reported at once, sorted by location, so that a file can be corrected in one pass.
+//! All problems are collected and sorted by location. `margay check config` lists them all, so that a file can be
+//! corrected in one pass.
 
 use super::nearest::nearest;
 use super::source::Source;

@@ -172,7 +172,8 @@ fn http(_: &Setting, text: &str) -> Result<HttpTls, String> {
     }
 }
 
-/// Parses `http.hosts`. Returns whether the HTTP port serves only requests for `localhost` or an IP address.
+/// Parses `http.hosts`. Returns whether the HTTP port refuses requests for host names other than `localhost` and its
+/// subdomains.
 pub(super) fn is_local_only(_: &Setting, text: &str) -> Result<bool, String> {
     match text.trim() {
         "any" => Ok(false),

@@ -11,7 +11,7 @@
 //!
 //! A *sample* is a cheap copy of a shard's counters. An *inventory* has totals over all of a shard's replicas, and
 //! costs more. Expensive responses are cached and shared by requests that arrive at about the same time, so the load on
-//! the shards does not depend on the number of requests.
+//! the shards stays bounded however many requests arrive.
 
 mod chart;
 mod exposition;
@@ -57,7 +57,8 @@ pub struct MonitorConfig {
     /// The function that collects the state of the cluster for the status page.
     pub describe: DescribeFn,
     pub tls: Option<HttpTlsPolicy>,
-    /// Whether the port answers only requests for `localhost` or an IP address.
+    /// Whether the port refuses requests for host names other than `localhost` and its subdomains. Requests for an IP
+    /// address are served either way.
     pub refuses_other_hosts: bool,
 }
 
@@ -71,7 +72,8 @@ pub struct Monitor {
 
 impl Monitor {
     /// Opens the HTTP port and starts its thread. Each shard is reported as recovering until `attach` has been called
-    /// and the shard has answered a poll.
+    /// and the shard has answered a poll. A shard that has recovered its log but does not answer is then reported as
+    /// hanging.
     ///
     /// # Errors
     /// Fails if the address cannot be listened on, or if a thread cannot be started.

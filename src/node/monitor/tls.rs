@@ -68,7 +68,7 @@ pub(super) async fn admit(
         Ok(stream) => return Some(AdmittedSocket::Served(Box::new(stream))),
         Err(error) => error,
     };
-    // An error that is not a TLS error only means that the client has disconnected, and is not logged.
+    // An error that is not a TLS error usually means that the client has disconnected, and is not logged.
     let cause = Failure::of(error.get_ref()?.downcast_ref()?, credentials.certificate());
     let now_ns = BootClock.now_ns();
     if now_ns >= QUIET_UNTIL_NS.get() {

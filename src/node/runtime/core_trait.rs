@@ -2,7 +2,8 @@
 //!
 //! A node is divided into *shards*, each with its own thread and event loop. The loop works in *turns*: it calls
 //! `begin_turn`, then reports the events, and then calls `end_turn`. After that, it submits the messages and disk
-//! writes that the shard has queued. No call may block, and calls never overlap.
+//! writes that the shard has queued. If it closes a connection at that point, it reports that at once. No call may
+//! block, and calls never overlap.
 //!
 //! A *peer* is a shard of another node. A *hello* is the first message on a connection, and identifies its sender.
 
@@ -146,7 +147,8 @@ pub trait Core {
     /// Called when a durable write has completed. `result` is the number of bytes that were made durable, or the error.
     fn on_written(&mut self, token: WriteToken, result: io::Result<usize>);
 
-    /// Called at the end of each turn, after the turn's events have been reported.
+    /// Called at the end of each turn, after the turn's events have been reported. The closing of a connection may
+    /// still be reported before the next `begin_turn`.
     fn end_turn(&mut self);
 
     /// Returns whether the shard has work left that does not depend on a new event. If so, the loop collects the events

@@ -44,7 +44,8 @@ pub enum RuntimeError {
         /// The path that is missing or was replaced.
         missing: PathBuf,
     },
-    /// The lock file cannot be created. Check the owner and the mode of the directory.
+    /// An operation on the lock file or the marker file has failed, such as creating it. Check the owner and the mode
+    /// of the directory.
     #[error("cannot lock data directory {}: {source}", directory.display())]
     Lock {
         /// The data directory.

@@ -11,8 +11,9 @@
 //!   fill        writes the whole file once                      generation 1 and later
 //! ```
 //!
-//! A new log does not wait for filling. It starts in a segment that is only allocated, and has a second such segment
-//! for emergencies. [`super::spares`] fills further segments while the log is already in use.
+//! A new log does not wait for filling, unless the file system can allocate space only by writing it. The log starts in
+//! a segment of generation 0, and has a second such segment for emergencies. [`super::spares`] fills further segments
+//! while the log is already in use.
 //!
 //! A log that grows faster than segments can be filled would write every byte twice. So for such a log, filling stops
 //! early. The segment still gets generation 1, and the log's own large writes cover the rest of the file.

@@ -10,6 +10,8 @@
 //! | busy | none | as many spares as the deleted groups filled |
 //! | quiet | those beyond a small working set | all beyond the wanted number |
 //!
+//! The last column applies only if the deleted groups together filled at least one segment.
+//!
 //! The *wanted* number is the number of spares that the log tries to keep ready. The working set adds the few segments
 //! that a log cycles through between two checkpoints (snapshots) if these are small. Removing those would be pointless,
 //! because the log would soon have to create them again.

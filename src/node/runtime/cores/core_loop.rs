@@ -52,7 +52,8 @@ pub(crate) enum Stage {
     Starting,
     /// The shard runs and accepts connections.
     Running,
-    /// The shard has stopped. The connections send their remaining bytes, at the latest until `until_ns`.
+    /// The shard has stopped, or has failed to stop in time. The connections send their remaining bytes, at the latest
+    /// until `until_ns`.
     Leaving { until_ns: u64 },
     /// The loop waits for the kernel to complete all operations.
     Draining,

@@ -69,7 +69,9 @@ pub struct ExecutorConfig {
     pub receive_buffers: ReceiveBufferSizes,
     /// The maximum number of clients per shard. The limit on open files may reduce it.
     pub clients_max: usize,
-    /// The maximum number of unsent bytes for one client. Beyond it, the shard holds large responses back.
+    /// The limit on unsent bytes for one client, beyond which the shard holds large responses back. A lower limit
+    /// applies while all clients together have more than half of `client_backlogs_bytes_max`. A client without unsent
+    /// bytes may get a response of any size.
     pub client_backlog_bytes_max: u64,
     /// The maximum number of unsent bytes for all clients of a shard together.
     pub client_backlogs_bytes_max: u64,
@@ -135,8 +137,8 @@ pub struct CoreEnvironment {
 /// How a server ended, if the runtime itself did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit {
-    /// The reason if a shard stopped by itself, for example after a disk failure or because the node has left its
-    /// cluster. `None` if all shards stopped on request.
+    /// The failure that a shard has reported, for example because its disk has failed or the node has left its cluster.
+    /// `None` if no shard has reported a failure. A shard that hangs reports none.
     pub failure: Option<Code>,
 }
 

@@ -1,5 +1,5 @@
-//! Runs the event loop of a shard together with the shard's background tasks. This is the only file that uses the async
-//! executor glommio.
+//! Runs the event loop of a shard together with the shard's background tasks. This is the only file of this crate that
+//! uses the async executor glommio.
 //!
 //! glommio needs io_uring, and locks memory for its own rings. If io_uring is not in use or too little memory can be
 //! locked, the loop polls the tasks itself, in a `FuturesUnordered`.

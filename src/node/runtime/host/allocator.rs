@@ -139,8 +139,8 @@ fn is_in_use() -> bool {
 /// Reserves one large arena in advance if the process has a low `RLIMIT_DATA` or `RLIMIT_AS`.
 ///
 /// These limits count mapped addresses, and mimalloc maps 128 MiB or more at a time. One such step could use up the
-/// rest of the limit, and the next new thread or table would then abort the process. So this function reserves most of
-/// the limit at startup, and configures mimalloc to map only as much as it needs afterwards.
+/// rest of the limit, and the next new thread or table would then abort the process. So this function reserves up to
+/// two thirds of the limit at startup, and configures mimalloc to map only as much as it needs afterwards.
 fn reserve_within_limits() {
     let root = HostRoot::real();
     let left = |(resource, title): (Resource, &str)| {

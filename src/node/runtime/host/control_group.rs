@@ -4,7 +4,7 @@ use super::root::HostRoot;
 use std::path::Path;
 
 /// Returns the lowest memory limit of this process's control group and its ancestors. Returns `None` if no limit is set
-/// or visible.
+/// or visible. Under cgroup v1, a group without a limit yields a huge number instead.
 pub(super) fn memory_bytes_max(root: &HostRoot) -> Option<u64> {
     let groups = root.text("/proc/self/cgroup").ok()?;
     let limits = groups.lines().filter_map(|line| {
@@ -19,7 +19,7 @@ pub(super) fn memory_bytes_max(root: &HostRoot) -> Option<u64> {
             _ => return None,
         };
         // In a container, the process's own group may be mounted at the root, which is the last ancestor. An unlimited
-        // group has the value `max`, which is skipped because it is not a number.
+        // group of cgroup v2 has the value `max`, which is skipped because it is not a number.
         let limit = |folder: &Path| {
             let read = |file: &&str| {
                 root.number(&format!("{top}{}/{file}", folder.display()))

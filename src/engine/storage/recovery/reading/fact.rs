@@ -66,7 +66,7 @@ pub(crate) enum Fact {
 pub(crate) enum GapCondition {
     /// The batch has no damaged records.
     Good,
-    /// The batch is damaged, so only adjacent entries are read together.
+    /// The gap may contain damaged records, so only adjacent entries are read together.
     Damaged,
 }
 

@@ -42,7 +42,7 @@ pub(crate) struct FoundBatch {
     pub(crate) witness: Option<Witness>,
     /// Whether the directory, all records and the witness (if any) are intact.
     pub(crate) is_intact: bool,
-    /// Whether the directory is intact. If not, only the records before the first damaged record are known.
+    /// Whether the directory is intact. If not, `batch_at` finds only the records before the first damaged record.
     pub(crate) has_directory: bool,
     /// The records of the batch, in compact form. The functions of this file leave it empty, and return the records
     /// separately.

@@ -19,8 +19,11 @@ const PIECE_BYTES: u32 = 256 << 10;
 /// The default length of a pause. It keeps the check to a small share of the disk's bandwidth.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Returns whether the segment's header and all of its batches (durable writes) are intact. Returns `None` if this
-/// process cannot open the segment, for example for lack of permission, or if the shard is stopping.
+/// Returns whether the segment's header and all of its batches (durable writes) are intact. A failed read counts as
+/// damage.
+///
+/// Returns `None` if this process cannot open the segment, for example for lack of permission. Also returns `None` if a
+/// pause between two reads is cancelled, because the shard is stopping.
 pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> {
     let manifest = LogManifest {
         log_id: target.log_id,

@@ -30,10 +30,11 @@ pub struct RecoveryOptions {
 /// an earlier attempt that was interrupted.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// The disk failed, the manifest (the log's list of files) is unusable, or a file has a format that is too new.
+    /// A file operation failed, the manifest (the log's list of files) is unusable, or a file has a format that is too
+    /// new.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A single-node cluster has lost acknowledged data, and there is no other copy. An operator must decide how to
+    /// A replica of a single-node cluster is damaged, and there is no other copy. An operator must decide how to
     /// continue.
     #[error("{} is damaged, and there is no other copy: {}", directory.display(), damage_list(groups))]
     AloneAndDamaged {
@@ -42,8 +43,9 @@ pub enum RecoveryError {
         /// The damaged groups, each with a description of its loss.
         groups: Vec<(GroupId, GroupStatus)>,
     },
-    /// Recovery has no space for its first write. The write does not fit into the current segment (log file), no empty
-    /// segment is left, and a new one cannot be created. Free disk space and start again.
+    /// Recovery has no space for its first write. The write cannot go into the current segment (log file), and no empty
+    /// segment is left. A new one cannot be created, because the disk is full or the log has the maximum number of
+    /// segments. If the disk is full, free some space and start again.
     #[error("no spare segment left in {}, and no space for a new one", directory.display())]
     NoSpare {
         /// Directory of the log.

@@ -243,8 +243,9 @@ impl<D: Disk> LogFiles<D> {
         self.files.replace(self.manifest.encode()).await
     }
 
-    /// Creates a spare, in the same way as the running log would. This is necessary if the spares were used up while
-    /// the disk was full. Returns `NoSpare` if there is still no space.
+    /// Creates a spare, in the same way as the running log would. This is necessary if the spares were used up, for
+    /// example while the disk was full. Returns `NoSpare` if there is no space, or if the log already has
+    /// `SEGMENTS_MAX` segments.
     async fn make_spare(&mut self, roles: &mut SegmentRoles) -> Result<(), RecoveryError> {
         let no_spare = || RecoveryError::NoSpare {
             directory: self.directory.clone(),

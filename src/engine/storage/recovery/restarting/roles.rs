@@ -5,7 +5,8 @@
 //!
 //! * It is *used* if it contains batches of the log.
 //! * It is a *spare* if it is unused and can safely be written.
-//! * It is *held* if it is unreadable, or may have contained lost data. A held segment is left untouched.
+//! * Otherwise it is *held*: it is unreadable, or may have contained lost data. The restart leaves a held segment
+//!   untouched.
 
 use crate::storage::contents;
 use crate::storage::device::disk::Disk;
@@ -24,7 +25,7 @@ pub(crate) struct SegmentRoles {
     pub(crate) used: Vec<(SegmentName, u64, u64, HeaderHash)>,
     /// Segments that can be written to.
     pub(crate) spares: Vec<SegmentName>,
-    /// The segments that are unreadable, or may have contained lost data.
+    /// The unused segments that are unreadable, or may have contained lost data.
     pub(crate) held: Vec<SegmentEntry>,
     /// Whether a held segment may have contained batches whose sequences are unknown.
     pub(crate) has_unidentified_loss: bool,

@@ -76,8 +76,9 @@ impl Session<AnyMachine> {
 }
 
 impl OwnSession<AnyMachine> {
-    /// Submits an encoded command like [`Self::submit`], but waits if the client's queue is full. Once this function
-    /// has returned, the command's position in the session's order is fixed. The returned future resolves to the final
+    /// Submits an encoded command like [`Self::submit`], but waits if the client's request queue is full. The command
+    /// still fails with `QueueFull` if too many commands of the session are waiting to be sent. Once this function has
+    /// returned, the command's position in the session's order is fixed. The returned future resolves to the final
     /// outcome of the command, which is never `Fate::UnderWay`.
     pub async fn submit_encoded(
         &self,

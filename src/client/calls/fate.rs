@@ -46,9 +46,9 @@ pub enum Fate<T = Reply> {
     Refused(ClientError),
     /// The command was applied once, but its output is not available.
     OutputGone(ClientError),
-    /// The command is in flight: it was sent, but has not been answered yet. While its session is open, it may still be
-    /// applied, at most once and before the session's next command. A call returned by `submit` can be awaited again,
-    /// or cancelled.
+    /// The command has not been answered yet. Normally it was sent, but if the timeout of a blocking `wait` has passed,
+    /// it may still be queued in the client. While its session is open, it may still be applied, at most once and
+    /// before the session's next command. A call returned by `submit` can be awaited again, or cancelled.
     UnderWay(ClientError),
     /// The command was applied once or not at all, and the client cannot tell which. A retry may apply it a second
     /// time.
@@ -128,8 +128,8 @@ impl Fate {
 /// The text of an `OutcomeUnknown` error when the reason for the loss of the session is not known.
 pub(crate) const LOST: &str = "the session was lost";
 
-/// The result of a command of consistency level `Linearizable`. Such a command also waits until the events that it
-/// publishes have been received.
+/// The output of a command, with details about its delivery. A command of consistency level `Linearizable` also waits
+/// until the events that it publishes have been received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Delivered<T> {
@@ -139,8 +139,8 @@ pub struct Delivered<T> {
     /// expired [`OwnSession`](crate::sync::OwnSession) was warned that it might miss events, because such a session is
     /// suspended first.
     ///
-    /// If this is `false`, either a session has lost the events, or the command stopped waiting and the events may
-    /// still arrive.
+    /// If this is `false` for a command of level `Linearizable`, either a session has lost the events, or the command
+    /// stopped waiting and the events may still arrive. For a command of a lower level, this is always `false`.
     pub is_received_by_all: bool,
     /// Whether the command had already been applied under the same idempotency key before this call began. `output` is
     /// then the output of that earlier call.

@@ -1,5 +1,6 @@
 //! Limits on the open calls of one client, which bound its memory use. Unless a limit says otherwise, a call that would
-//! exceed it fails with `QueueFull` and is not sent.
+//! exceed it fails with `QueueFull` and is not sent. Many calls of `margay_client::Client` and
+//! `margay_client::sync::Client` first wait for capacity, and fail with `TimedOut` if there is none in time.
 
 /// The minimum number of requests that fit into the queue to the client's driver (the thread or task that does its
 /// I/O). The queue has `SESSIONS_MAX` further slots, which other requests can use unless sessions have reserved them.

@@ -127,7 +127,7 @@ pub(crate) enum Request {
         deadline_ns: u64,
         answer: AnswerSender<Result<()>>,
     },
-    /// Asks why a session was lost. The answer is `None` if it was not lost.
+    /// Asks why a session was lost. The answer is `None` if no loss is recorded for it.
     Ended {
         session: SessionKey,
         answer: AnswerSender<Option<Refusal>>,

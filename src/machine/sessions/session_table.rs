@@ -8,8 +8,9 @@
 //! ```
 //!
 //! * A client has at most one open session, and numbers its attempts to open one. Repeating the latest attempt returns
-//!   the same session, a lower attempt is refused, and a higher attempt replaces the previous session. Sessions for
-//!   idempotency keys follow other rules (see `keyed_sessions.rs`).
+//!   the same session if that is still open. A lower attempt is refused, and a higher attempt replaces the previous
+//!   session. While a client's session is revoked by an operator but not yet expired, all its attempts are refused.
+//!   Sessions for idempotency keys follow other rules (see `keyed_sessions.rs`).
 //! * A session expires if its client is silent for the session's timeout, measured in log time (the group's replicated
 //!   clock). The expiry of all sessions is postponed when a new term begins, when an operator skips a failed callback,
 //!   and when an operator recovers the group by force (see `floors.rs`).

@@ -129,7 +129,8 @@ impl<M: Operations> Past<'_, M> {
         self.session
     }
 
-    /// Returns the outputs of all earlier commands of type `C`, oldest first, each with the session that received it.
+    /// Returns the outputs of the earlier commands of type `C`, oldest first, each with the session that received it.
+    /// Commands that had no output, for example because their session had ended, are left out.
     pub fn outputs<C: Command<M>>(
         &self,
     ) -> impl DoubleEndedIterator<Item = (Option<SessionId>, C::Output)> {

@@ -192,8 +192,9 @@ impl Client {
     /// Opens a session in a group.
     ///
     /// # Errors
-    /// Returns `Refused` if the cluster refuses the session, and `TimedOut` if it does not open in time. A session that
-    /// opens after the timeout is closed.
+    /// Returns `QueueFull` if the client has too many sessions or requests, `Refused` if the cluster refuses the
+    /// session, and `NoGroup` if the cluster map lacks the group. Returns `TimedOut` if the session does not open in
+    /// time. A session that opens after the timeout is closed.
     pub fn open(&mut self, group: GroupId) -> Result<SessionKey, ClientError> {
         Ok(self.open_with(group, None)?.key)
     }
@@ -379,7 +380,8 @@ impl Client {
         })
     }
 
-    /// Returns why a session was lost, or `None` if it is still open or was closed on request.
+    /// Returns why a session was lost, or `None` if it is still open or was closed on request. The client remembers
+    /// only the last `limits::ENDED_SESSIONS_MAX` losses, and returns `None` for older ones too.
     ///
     /// # Errors
     /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
@@ -403,6 +405,9 @@ impl Client {
 
     /// Closes all sessions, waits until they are closed, and shuts the client down. Other handles of this client cannot
     /// be used afterwards.
+    ///
+    /// If the request queue is full, or this process is a fork of the one that created the client, this only drops the
+    /// handle and returns `Ok`.
     ///
     /// # Errors
     /// Returns `TimedOut` if the close of a session was not confirmed in time. That session then expires after its

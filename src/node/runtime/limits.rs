@@ -21,8 +21,8 @@ pub const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// ms by default.
 pub const COMPLETIONS_TIME_MAX: Duration = Duration::from_millis(10);
 
-/// The time within which a new connection must have its hello accepted. A connection that is being closed gets the same
-/// time to send its remaining bytes. After that, the connection is closed.
+/// The time within which a new connection must have its hello accepted. A graceful close waits the same time for the
+/// other side to close, after the last queued bytes have been sent. When the time is over, the connection is closed.
 /// Tests: `a_hello_that_does_not_come_in_time_ends_the_connection`, `a_hello_that_trickles_in_is_not_waited_for`.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -139,8 +139,9 @@ pub fn probe_each<E>(
 /// Probes the disk below `directory`, and chooses between direct and buffered I/O.
 ///
 /// # Errors
-/// Returns `NoDirectIo` if `wanted` requires direct I/O and it is unavailable. Returns `Directory` if the file system
-/// accepts no durable writes at all.
+/// Returns `NoDirectIo` if `wanted` requires direct I/O and it is unavailable. Returns `Directory` if another file
+/// operation fails, for example if the file system accepts no durable writes. A disk that is too full for the probe's
+/// file is not an error.
 pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeError> {
     let failed = |error: Errno| RuntimeError::Directory {
         path: directory.join(FILE_NAME),

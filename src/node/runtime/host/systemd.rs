@@ -26,7 +26,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// The maximum time between two checks of the shards' progress.
+/// The pause between two checks of the shards' progress. The pause is shorter if watchdog pings are due more often.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a send may block while the service manager's socket is full.
 const SEND_TIMEOUT: Duration = Duration::from_millis(500);

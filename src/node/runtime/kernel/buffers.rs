@@ -12,8 +12,8 @@
 //!
 //! Invariants:
 //! * Each buffer is either offered to the kernel, which may write to it, or lent to the core as a [`ReceivedBuffer`].
-//! * The memory outlives the io_uring with which it is registered. `Uring` owns the buffers, and leaks them if it is
-//!   dropped while requests are still in flight.
+//! * The memory stays allocated as long as the kernel may write to it. If a `Ring` is dropped while requests are still
+//!   in flight, it leaks the buffers.
 
 use io_uring::types::BufRingEntry;
 use std::sync::atomic::{AtomicU16, Ordering};

@@ -73,7 +73,8 @@ pub(crate) enum Operation {
     /// A multishot accept is not used. The kernel would accept connections without limit, and use up the descriptors
     /// that are reserved for files.
     Accept { listener: Descriptor },
-    /// Receives into the shard's shared receive buffers, until the other side stops sending. Completes many times.
+    /// Receives into the shard's shared receive buffers. Completes many times, until the other side stops sending or an
+    /// error occurs. io_uring may also end the operation early, for example if no buffer is free.
     Receive { socket: Descriptor },
     /// Sends the concatenation of `parts`, without its first `sent_bytes` bytes. The kernel may send only a prefix.
     Send {
@@ -185,7 +186,7 @@ pub(crate) enum OperationOutput {
 pub(crate) enum Wait {
     /// Collect the available completions, and return immediately.
     Poll,
-    /// Sleep until there is at least one completion.
+    /// Sleep until there is a completion. The call may also return without one, for example if it is interrupted.
     Block,
 }
 

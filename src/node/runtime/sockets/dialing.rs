@@ -140,14 +140,15 @@ impl Network {
         );
     }
 
-    /// Logs why a peer is unreachable, unless that reason was already logged during this outage.
+    /// Logs why a peer is unreachable, subject to the limits of `log_once`.
     pub(crate) fn log_unreachable(&mut self, peer: PeerId, error: &io::Error, now_ns: u64) {
         let address = self.links.address_of(peer).map(|wanted| &wanted.address);
         let text = format!("{}: {error}", address.map_or("", String::as_str));
         self.log_once(NoticeKind::PeerUnreachable, peer, text, now_ns);
     }
 
-    /// Logs `text` about an unreachable peer, unless it was already logged during this outage.
+    /// Logs `text` about an unreachable peer, unless it was already logged during this outage. The rate limit and
+    /// `LOGGED_REASONS_MAX` also apply, and nothing is logged for a probe.
     fn log_once(&mut self, notice: NoticeKind, peer: PeerId, text: String, now_ns: u64) {
         if self.links.is_new_reason(peer, &text) && self.notices.log(notice, now_ns, &text) {
             self.links.on_reason_logged(peer, text);

@@ -41,7 +41,8 @@ use std::rc::Rc;
 pub(crate) struct NetworkLimits {
     /// The maximum number of clients. Operators count as clients, but may exceed this limit by `OPERATORS_RESERVED`.
     pub(crate) clients_max: usize,
-    /// The time allowed for connecting and exchanging hellos, and for a graceful close.
+    /// The time allowed for connecting and exchanging hellos. A graceful close waits equally long for the other side to
+    /// close.
     pub(crate) handshake_timeout_ns: u64,
     /// The maximum total size of the incomplete frames of all clients.
     pub(crate) partial_bytes_max: usize,

@@ -18,10 +18,11 @@
 //!     any state ── the peer dials, and this shard accepts its hello (first message) ──> Up
 //! ```
 //!
-//! Each attempt starts a lookup of the peer's host name, because the peer may have moved. But the name service may be
-//! down too, so an attempt waits for the lookup only if no address is known. Otherwise it uses the address found since
-//! the previous attempt, or else the peer's last address. The peer's hello shows whether the right node has answered.
-//! If a peer connects before its address is known, its name is looked up while it is connected.
+//! Each attempt starts a lookup of the peer's host name unless one is in progress, because the peer may have moved. But
+//! the name service may be down too, so an attempt waits for the lookup only if no address is known. Otherwise it uses
+//! the address found since the previous attempt, or else the peer's last address. The peer's hello shows whether the
+//! right node has answered. If a peer connects before its address is known, its name is looked up while it is
+//! connected.
 //!
 //! The back-off has jitter, so that nodes that lost their connections at the same time do not all retry at the same
 //! time.

@@ -270,7 +270,8 @@ impl Network {
         self.close(key, context);
     }
 
-    /// Counts a TLS refusal, and logs it unless the same cause was logged recently for the same host.
+    /// Counts a TLS refusal. Also logs it, unless the same cause was logged recently for the same host, or the rate
+    /// limit applies.
     pub(crate) fn log_tls_refusal(&mut self, remote: &str, cause: &dyn Display, now_ns: u64) {
         self.tls_refusals += 1;
         self.notices

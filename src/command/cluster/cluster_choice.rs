@@ -1,8 +1,9 @@
 //! Checks, before a subcommand runs, that its endpoints all belong to one cluster, and that this is the cluster which
 //! the user named with `--cluster`.
 //!
-//! It also skips the endpoints of nodes that a forced recovery has given up. In a forced recovery, an operator lets the
-//! cluster continue without its lost nodes. Such a node may still be running, with outdated data.
+//! It also finds the endpoints of nodes that a forced recovery has given up, so that `Globals::addresses` can skip
+//! them. In a forced recovery, an operator lets the cluster continue without its lost nodes. Such a node may still be
+//! running, with outdated data.
 
 use super::map::read_map;
 use super::operator_failure::endpoint_failure;
@@ -22,7 +23,8 @@ const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
 /// single endpoint is asked only if `--cluster` is given.
 ///
 /// # Errors
-/// Fails if the endpoints belong to different clusters, or if none belongs to the cluster that `--cluster` names.
+/// With `--cluster`, fails unless the endpoints lead to exactly one cluster of that name. Endpoints of clusters with
+/// other names are skipped. Without `--cluster`, fails if the endpoints belong to different clusters.
 pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result<(), Failure> {
     let expected = globals.cluster.clone();
     let chosen = choose_cluster(&globals.addresses(), expected.as_deref(), globals.timeout());

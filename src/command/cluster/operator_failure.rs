@@ -12,7 +12,8 @@ use margay_wire::Refusal;
 pub(crate) enum AddressSource {
     /// The global option `--endpoints`.
     EndpointsOption,
-    /// The option `--nodes` of `margay bootstrap`.
+    /// The option `--nodes` of `margay bootstrap`. `margay upgrade` also uses this variant, for addresses from the
+    /// cluster map.
     NodesOption,
     /// A positional argument.
     Positional,

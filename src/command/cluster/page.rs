@@ -23,7 +23,8 @@ use std::collections::BTreeMap;
 /// without a quorum, except that the list of membership changes is then missing.
 ///
 /// # Errors
-/// Returns a message if none of the `endpoints` describes this cluster.
+/// Returns a message if none of the `endpoints` supplies a map, if the map is of another cluster, or if the nodes deny
+/// access.
 pub fn describe_cluster(
     cluster: ClusterId,
     endpoints: &[String],

@@ -232,7 +232,8 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
 }
 
 /// Returns whether the member's node is up but lacks the replica, and does not report that itself. The replica may be
-/// about to be created, so this is `false` until the leader has not heard from the member for `CUT_OFF_MS`.
+/// about to be created, so this is `false` until the leader has not heard from the member for `CUT_OFF_MS`. It is
+/// always `false` for group 0, which `of_newcomers` covers.
 fn lacks_replica(
     snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,

@@ -2,7 +2,7 @@
 //! escapes, or as hexadecimal digits.
 //!
 //! An argument or a file is taken as raw bytes, unless `--hex` or `--escaped` is given. Output in lines and tables uses
-//! escapes, so that different bytes never look the same. `--escaped` reads that form back.
+//! escapes, so that different bytes never give the same text. `--escaped` reads that form back.
 
 use super::shell_word;
 use clap::Args;
@@ -164,7 +164,8 @@ impl ByteFormat {
     }
 }
 
-/// Returns whether a terminal would interpret the character as a control, show nothing for it, or show it like a space.
+/// Returns whether the character is a control character, white space other than a space, or one of the common invisible
+/// characters.
 fn is_hidden(character: char) -> bool {
     let is_format = matches!(
         character,

@@ -51,7 +51,7 @@ pub(crate) struct Globals {
     #[arg(skip)]
     others: Vec<String>,
 
-    /// Addresses that are never asked.
+    /// Addresses that `addresses` omits.
     #[arg(skip)]
     passed_over: Vec<String>,
 
@@ -190,7 +190,8 @@ impl Globals {
         }
     }
 
-    /// Returns a copy of the options in which these addresses are never contacted.
+    /// Returns a copy of the options in which `addresses` omits these addresses. `addresses_for_client` is not
+    /// affected.
     pub(crate) fn without(&self, addresses: impl Iterator<Item = String>) -> Self {
         let mut without = self.clone();
         without.passed_over.extend(addresses);
@@ -208,7 +209,8 @@ impl Globals {
     }
 
     /// Returns the name of the cluster if it is known, and the addresses to pass to the client library. These include
-    /// endpoints that have not answered, so the client must verify the cluster's name itself.
+    /// endpoints that have not answered, so the client must verify the cluster's name itself. They also include the
+    /// endpoints of nodes that were given up.
     pub(crate) fn addresses_for_client(&self) -> (Option<&str>, Vec<String>) {
         match &self.chosen {
             Some(it) => (it.name.as_deref(), [&it.members[..], &it.unknown].concat()),

@@ -42,7 +42,8 @@ use std::time::Duration;
 const HOLD_PAUSE: Duration = Duration::from_millis(1);
 
 /// The time that the groups have to get ready, as a multiple of `--timeout`. It is generous because many groups change
-/// their leader when a node fails, and again when the node returns.
+/// their leader when a node fails, and again when the node returns. The time starts again whenever a checkpoint that a
+/// leader is writing makes progress.
 const PREPARE_TIMEOUTS: u32 = 2;
 
 /// The interval at which the pins are renewed.

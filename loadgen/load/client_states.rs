@@ -145,16 +145,12 @@ impl ClientState {
     }
 
     /// Returns the identity of this client's command with the given sequence number and log index, for the checker.
-    pub(crate) fn position(
-        &self,
-        sequence: SequenceNumber,
-        register_slot: Index,
-    ) -> CommandPosition {
+    pub(crate) fn position(&self, sequence: SequenceNumber, index: Index) -> CommandPosition {
         CommandPosition {
             group: self.group,
             session: self.session.unwrap_or_default(),
             sequence,
-            index: register_slot,
+            index,
         }
     }
 
@@ -296,18 +292,18 @@ impl ClientStates {
             Completion::Command {
                 session,
                 sequence,
-                index: register_slot,
+                index,
                 outcome,
             } => {
                 if let Some(client) = self.client(session) {
-                    self.on_command(client, sequence, register_slot, outcome, now_ns);
+                    self.on_command(client, sequence, index, outcome, now_ns);
                 }
             }
             Completion::Query {
                 query,
-                index: register_slot,
+                index,
                 outcome,
-            } => self.on_query(query, register_slot, outcome, now_ns),
+            } => self.on_query(query, index, outcome, now_ns),
             Completion::Opened { session, id } => {
                 if let Some(client) = self.client(session) {
                     self.clients[client].session = Some(id);
@@ -346,19 +342,19 @@ impl ClientStates {
         &mut self,
         client: usize,
         sequence: SequenceNumber,
-        register_slot: Index,
+        index: Index,
         outcome: Outcome<'_>,
         now_ns: u64,
     ) {
         let state = &mut self.clients[client];
         let issued_ns = state.writes_ns.pop_front();
         let issued_ns = issued_ns.expect("a command completes after it was issued");
-        state.seen = state.seen.max(register_slot);
+        state.seen = state.seen.max(index);
         self.free.push(client);
         if let Some(keys) = &mut self.keys {
             state.chain.advance(&[]);
             let (position, result) = (
-                state.position(sequence, register_slot),
+                state.position(sequence, index),
                 keys.on_put(client, outcome),
             );
             return self.on_key(Kind::Write, position, result, (issued_ns, now_ns));
@@ -371,7 +367,7 @@ impl ClientStates {
                 Ok(false) => {}
                 Err(violation) => self
                     .check
-                    .on_violation(state.position(sequence, register_slot), violation),
+                    .on_violation(state.position(sequence, index), violation),
             }
             self.errors.writes += u64::from(self.is_measured(issued_ns));
             return;
@@ -383,19 +379,13 @@ impl ClientStates {
             state.chain.advance(&self.scratch);
         }
         if let Outcome::Done(output) = outcome {
-            let position = state.position(sequence, register_slot);
+            let position = state.position(sequence, index);
             self.check.on_output(position, state.chain, output);
             if !self.reads_session
                 && let Ok(appended) = Appended::decode(output)
             {
                 let total = appended.total.get();
-                self.note_seen(
-                    position.group,
-                    ObservedTotal {
-                        index: register_slot,
-                        total,
-                    },
-                );
+                self.note_seen(position.group, ObservedTotal { index, total });
             }
             self.record(Kind::Write, (issued_ns, now_ns));
         } else {
@@ -403,20 +393,14 @@ impl ClientStates {
         }
     }
 
-    fn on_query(
-        &mut self,
-        query: QueryKey,
-        register_slot: Index,
-        outcome: Outcome<'_>,
-        now_ns: u64,
-    ) {
+    fn on_query(&mut self, query: QueryKey, index: Index, outcome: Outcome<'_>, now_ns: u64) {
         let found = self.reads.get_mut(query.slot()).and_then(Option::take);
         let Some(read) = found else { return };
         let state = &mut self.clients[read.client];
         state.reads -= 1;
         self.free.push(read.client);
         if let Some(keys) = &mut self.keys {
-            let position = state.position(SequenceNumber::new(state.issued), register_slot);
+            let position = state.position(SequenceNumber::new(state.issued), index);
             let result = keys.on_read(read.key_read, outcome);
             return self.on_key(Kind::Read, position, result, (read.issued_ns, now_ns));
         }
@@ -424,17 +408,14 @@ impl ClientStates {
             self.errors.reads += u64::from(self.is_measured(read.issued_ns));
             return;
         };
-        state.seen = state.seen.max(register_slot);
-        let position = state.position(SequenceNumber::new(state.issued), register_slot);
+        state.seen = state.seen.max(index);
+        let position = state.position(SequenceNumber::new(state.issued), index);
         if self.reads_session {
             let tally = Tally::decode(output).map_or(u64::MAX, |tally| tally.count.get());
             self.check.on_tally(position, tally, read.completed);
         } else {
             let total = GrandTotal::decode(output).map_or(0, |answer| answer.total.get());
-            let seen = ObservedTotal {
-                index: register_slot,
-                total,
-            };
+            let seen = ObservedTotal { index, total };
             if self.requires_newest {
                 self.check.on_total(position, seen, read.seen);
             }

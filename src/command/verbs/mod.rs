@@ -200,7 +200,7 @@ impl Verb {
         matches!(self, Self::Run(_) | Self::Gateway(_))
     }
 
-    /// Returns whether the subcommand connects to nodes that it has not started itself.
+    /// Returns whether the subcommand connects as a client to nodes that it has not started itself.
     pub(crate) const fn connects(&self) -> bool {
         self.asks_cluster() || matches!(self, Self::Node(_) | Self::Bootstrap(_))
     }

@@ -43,8 +43,8 @@ pub(super) struct DataDirectory {
 /// One log in the data directory.
 pub(super) struct LogDirectory {
     pub(super) id: u32,
-    /// The node's placement epoch when the log was created. That epoch counts changes of the node's number of shards
-    /// (per-core threads). `None` if the node's manifest is unusable.
+    /// The node's placement epoch when the log was created. That epoch is a counter for changes of the node's number of
+    /// shards (per-core threads), but this version never raises it. `None` if the node's manifest is unusable.
     pub(super) placement_epoch: Option<u64>,
     /// The path of the log's folder.
     pub(super) path: PathBuf,
@@ -68,7 +68,8 @@ impl DataDirectory {
     /// Opens the directory and reads its manifests.
     ///
     /// # Errors
-    /// Fails if a server is using the directory, if it is not the data directory of a node, or if it cannot be read.
+    /// Fails if a server is using the directory, if it is not the data directory of a node, if it cannot be read, or if
+    /// a manifest has a newer format than this binary knows.
     pub(super) fn open(path: PathBuf, console: &Console) -> Result<Self, Failure> {
         if let Some(foreign) = require_node(&path)? {
             console.note(&foreign);

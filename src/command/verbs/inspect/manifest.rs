@@ -45,7 +45,7 @@ struct NodeView {
     /// The number of nodes with which the cluster was formed.
     founders: u16,
     shard_count: u16,
-    /// A counter for changes of `shard_count`.
+    /// A counter for changes of `shard_count`. This version never raises it.
     placement_epoch: u64,
     /// The random id of the process run that wrote the manifest. Null if the node was never started.
     process_life: Option<String>,

@@ -1,5 +1,5 @@
 //! A read-only implementation of `Disk`. It lets `inspect` run the server's storage code without any risk of modifying
-//! the files, because every write is refused.
+//! the files, because every write fails or panics.
 //!
 //! Files are opened read-only, so this also works on a file system that is mounted read-only. Direct I/O is used where
 //! possible, to show what is on the device rather than in the page cache. All operations are synchronous.

@@ -1,4 +1,5 @@
-//! Reads the replicas of a stopped node as a start of the node would find them, for `backup create --data`.
+//! Reads the replicas of a stopped node with the server's own recovery code, for `backup create --data`. From a damaged
+//! replica, it also reads the entries before a gap, which a start of the node would omit.
 //!
 //! Each replica consists of its checkpoint, its *kept entries* (log entries that the state machine keeps as part of its
 //! state), and the log after the checkpoint.

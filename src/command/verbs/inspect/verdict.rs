@@ -32,8 +32,8 @@ pub(super) struct LogView {
     /// The number of batches after the end of the log. They were never acknowledged, and a start discards them.
     cut_batches: usize,
     next_batch: Option<u64>,
-    /// The number of damaged or lost batches whose records could not be identified. More batches may be lost if the
-    /// newest segment is missing.
+    /// The number of damaged or lost batches whose records could not be identified. More batches may be lost, because a
+    /// range of lost batches counts as one. So does an end of the log that may be missing.
     pub(super) unnamed_batches: usize,
     /// The reason why the log cannot be read, or null if it can.
     error: Option<String>,

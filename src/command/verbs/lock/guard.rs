@@ -2,9 +2,9 @@
 //!
 //! The command must not outlive its lock, even if `margay lock` itself is killed or stopped. So `margay lock` keeps
 //! sending the guard later deadlines over a channel. The guard kills the command and all its descendants when the
-//! latest deadline passes, or when the channel closes. As a subreaper, the guard adopts orphaned descendants, so none
-//! can escape. It exits when they have all ended. `margay queue work` uses the guard in the same way, for the lease of
-//! an item.
+//! latest deadline passes, or when the channel closes. It keeps retrying for any process that this user may not signal.
+//! As a subreaper, the guard adopts orphaned descendants, so it finds them too. It exits when they have all ended.
+//! `margay queue work` uses the guard in the same way, for the lease of an item.
 //!
 //! ```text
 //!   margay lock                        guard

@@ -129,8 +129,8 @@ impl SavedTypes {
     }
 }
 
-/// Decodes hexadecimal digits. Returns no bytes if the digits are invalid. That is safe, because no comparison accepts
-/// an empty shape.
+/// Decodes hexadecimal digits. Returns no bytes if the digits are invalid. For a shape that is safe, because no
+/// comparison accepts an empty shape.
 fn bytes_of(digits: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
     (0..digits.len())

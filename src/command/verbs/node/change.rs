@@ -3,7 +3,7 @@
 //!
 //! The *node table* lists the cluster's nodes, each with its address and membership state. A row identifies its node by
 //! the *incarnation*, which is the id of the node's data directory. A node that has left or was removed keeps a row in
-//! the state *gone*.
+//! the state *gone*, until a full table drops that row.
 
 use crate::cluster::changes::ReportMove;
 use crate::cluster::node_tables::{

@@ -1,11 +1,11 @@
 //! Reads `ETCD_*` variables from an environment file, from a shell's assignments, or from a unit of systemd.
 //!
-//! Each line must be a comment, a section header, an assignment, or a directive of a unit. Any other line is refused,
-//! because it could set or override a setting of etcd. Command-line flags of etcd and references to further files are
-//! refused for the same reason.
+//! Each line must be empty, a comment, a section header, an assignment, an export of variables (including `set -a` and
+//! `set +a`), or a directive of a unit. Any other line is refused, because it could set or override a setting of etcd.
+//! Command-line flags of etcd and references to further files are refused for the same reason.
 //!
-//! A later assignment overrides an earlier one, as in a shell and in systemd. But a variable that differs between two
-//! sections of an environment file is refused, because such a file may describe several members.
+//! A later assignment overrides an earlier one, as in a shell and in systemd. But a variable of etcd that differs
+//! between two sections of an environment file is refused, because such a file may describe several members.
 
 use margay_node::config::pasting_mistake;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,6 @@
 //! The threads of a door (the etcd proxy). A connection stays on one thread, and each thread has its own cluster
-//! clients, so an ordinary call and its response never move between threads. One additional thread serves the watches.
+//! clients, so an ordinary call and its response never move between threads. One additional thread serves the watches,
+//! and the calls that wait for a lock or an election.
 
 use super::limits::{THREADS_DEFAULT_MAX, THREADS_MAX};
 use crate::listening::new_thread;

@@ -10,6 +10,7 @@ pub(super) use crate::memory_pool::SMALL_BYTES_MAX;
 pub(super) const BODY_BYTES_MAX: usize = 2 << 20;
 
 /// A refused body is still read up to this size, because a client that is still sending would miss the error response.
+/// A body that is announced to be larger is not read at all.
 pub(super) const DRAINED_BYTES_MAX: usize = 8 * BODY_BYTES_MAX;
 /// The maximum number of JSON objects and lists in one body. Once parsed, each takes up to a hundred times the memory
 /// of its text.

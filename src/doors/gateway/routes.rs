@@ -376,8 +376,9 @@ impl Routes {
         Ok(response)
     }
 
-    /// Reads the body of a request. A refused body is still read up to a limit, unless it is too large and the client
-    /// waits for `100 Continue` before sending it.
+    /// Reads the body of a request. A refused body is still read up to `DRAINED_BYTES_MAX`. It is not read at all if
+    /// its announced size exceeds that limit, or if it is too large and the client waits for `100 Continue` before
+    /// sending it.
     async fn body(&self, request: &mut Request) -> Result<(Bytes, Reservation), Failure> {
         let too_large =
             || Cause::TooLarge.because(format!("a body has at most {BODY_BYTES_MAX} bytes"));

@@ -35,7 +35,8 @@ pub struct Settings {
     /// Whether a request is refused if its `Host` header names a host other than `localhost`, a subdomain of
     /// `localhost` or an IP address.
     pub refuses_other_hosts: bool,
-    /// The memory that all callers together can make the gateway use.
+    /// The memory budget that all callers share. The gateway derives its limits from it. In the worst case, the total
+    /// memory use can exceed the budget.
     pub budget: Budget,
     /// Whether a POST is refused if its command acquires something, such as a lock, until its session ends. POSTs share
     /// one session, which does not end when a caller goes away.

@@ -35,8 +35,8 @@ impl UnreadCounter {
         self.all.load(Relaxed)
     }
 
-    /// Returns whether this connection may start another call. It may if it has little unread data itself, or if all
-    /// connections together have at most `all_bytes_max`.
+    /// Returns whether this connection may start another unary call. It may if it has little unread data itself, or if
+    /// all connections together have at most `all_bytes_max`.
     pub(in crate::etcd) fn allows_call(&self, all_bytes_max: usize) -> bool {
         self.own.load(Relaxed) <= OWN_BYTES_MAX || self.all_bytes() <= all_bytes_max
     }

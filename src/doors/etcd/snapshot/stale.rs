@@ -1,8 +1,8 @@
 //! The steps of a snapshot export that differ when the keyspace has no leader, and the data comes from an arbitrary
 //! replica.
 //!
-//! Without a leader, no command can pin the history against compaction. That is not needed either, because no command
-//! can compact it.
+//! Without a leader, no command can pin the history against compaction, and no new command can compact it. If a leader
+//! returns during the export, a compaction can make the export fail.
 
 use crate::etcd::failure::{Code, Failure, Result};
 use crate::etcd::store_access::{ReadSource, StoreAccess};

@@ -162,7 +162,7 @@ impl Hub {
         self.head_moved.notified()
     }
 
-    /// Keeps the ring up to date, and never returns. Without watchers, the hub has no session and sends no queries.
+    /// Keeps the ring up to date, and never returns. Without watchers, this task has no session and sends no queries.
     pub(in crate::etcd) async fn follow(&self, store: &Store) {
         loop {
             tokio::select! {

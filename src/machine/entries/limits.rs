@@ -6,7 +6,7 @@
 //!
 //! A *cached output* is the result of a command, stored until the client acknowledges it so that a retry gets the same
 //! result. A *pending event* is a notification from the state machine to a session, stored until the log records its
-//! receipt.
+//! receipt. It can be dropped earlier if it exceeds a limit, or is older than the session's timeout.
 
 use margay_types::SequenceNumber;
 use zerocopy::little_endian::{U32, U64};
@@ -86,8 +86,8 @@ pub struct Limits {
     /// The maximum number of commands that a session has sent and whose outputs it has not acknowledged. Further
     /// commands are refused with `WindowFull`. Test: `a_full_window_refuses_and_an_acknowledgement_opens_it`.
     pub window: u16,
-    /// The maximum number of open sessions. The leader refuses further sessions with `TooManySessions`, without
-    /// appending an entry.
+    /// The maximum number of open sessions. Further sessions are refused with `TooManySessions`, normally by the leader
+    /// and without appending an entry. The limit is checked again when an entry is applied.
     /// Tests: `a_full_group_opens_no_more_sessions_but_lets_one_be_replaced`,
     /// `a_full_group_refuses_sessions_without_an_entry`.
     pub sessions_max: u32,

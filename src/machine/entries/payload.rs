@@ -49,8 +49,9 @@ pub struct Open {
 impl Open {
     /// Creates the payload that opens a session for `client`.
     ///
-    /// The client numbers its attempts to open a session. Repeating an attempt returns the same session, and a higher
-    /// attempt replaces the client's previous session.
+    /// The client numbers its attempts to open a session. Repeating an attempt returns the same session while that is
+    /// open, and a higher attempt replaces the client's previous session. Neither applies to a session that an operator
+    /// has revoked. An attempt from `keyed_attempt` replaces no session.
     ///
     /// # Panics
     /// Panics if the timeout is out of range.

@@ -52,7 +52,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The runner of one group's state machine. It applies committed entries, and provides the machine with sessions,
 /// exactly-once commands, timers and events.
 ///
-/// The fields are laid out in declaration order, so that those which every entry needs fill the first three cache
+/// The fields are laid out in declaration order, so that those which every entry needs come first and share a few cache
 /// lines.
 #[repr(C, align(64))]
 pub struct Host {

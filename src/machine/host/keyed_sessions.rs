@@ -19,7 +19,8 @@ use crate::sessions::session_table::OpenResult;
 use margay_types::{ClientId, Rules, SessionId};
 
 /// The group's limits on sessions and on cached outputs are divided by this number for requests with an idempotency
-/// key. Their sessions stay open for minutes, and would otherwise crowd out ordinary sessions, which may hold locks.
+/// key. Their sessions can stay open for minutes, and would otherwise crowd out ordinary sessions, which may hold
+/// locks.
 /// Test: `keys_leave_half_of_the_sessions_and_of_the_cache_to_others`.
 const KEYED_LIMIT_DIVISOR: u32 = 2;
 

@@ -45,7 +45,8 @@ pub struct CheckedCommand {
     pub cached_bytes_max: u64,
 }
 
-/// The reason why a command must not be appended to the log. The command was not applied, and never will be.
+/// The reason why a command must not be appended to the log. A refused request is not applied. After an upgrade of the
+/// group, the same command may be accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The command's header is invalid, which is a bug in the client library.
@@ -380,6 +381,8 @@ impl Host {
 
     /// Returns the stored events of a session whose numbers are above `number`, each with its number. If the first one
     /// is not `number + 1`, the events in between are no longer stored.
+    ///
+    /// Before `Rules::READERS`, a session that must end because it has lost events gets none of the later events.
     #[inline]
     pub fn events_after(
         &self,

@@ -395,7 +395,8 @@ impl Registry {
     }
 
     /// Returns the encoded settings for a new group of the named machine, with the given rules (cluster version) and
-    /// machine version. The settings contain all options explicitly, including those with default values.
+    /// machine version. The settings contain all options explicitly, including those with default values. If the
+    /// options cannot be serialised in a form that this version reads, the settings contain `options` unchanged.
     ///
     /// Returns `None` if the machine does not accept the options. Also returns `None` if no options are given, and the
     /// requested version is an older one that cannot read the defaults.

@@ -83,7 +83,7 @@ pub const fn since<M: ApplyKept<C>, C>() -> u32 {
     M::SINCE
 }
 
-/// Upgrades a machine to its newest version. A machine without kept commands is recreated by `recreate`. A machine with
+/// Upgrades a machine to a later version. A machine without kept commands is recreated by `recreate`. A machine with
 /// kept commands (`keeps`) gets `on_raise` instead, because recreating it would drop its handles and so release their
 /// entries.
 pub fn raise<M: Machine>(

@@ -153,11 +153,11 @@ pub trait Machine: Sized + 'static {
         let _ = (key, context);
     }
 
-    /// Called when the group is upgraded to [`Machine::VERSION`], if the machine has kept commands. `options` are the
-    /// options from then on.
+    /// Called when the group is upgraded to a later version of the machine, if the machine has kept commands. That
+    /// version can be below [`Machine::VERSION`]. `options` are the options from then on.
     ///
-    /// Other machines are recreated by [`Residual::raise`]. A machine with kept commands stays in place, so that it
-    /// retains its `Kept` handles.
+    /// Other machines are recreated, by [`Residual::raise`] if they have a residual. A machine with kept commands stays
+    /// in place, so that it retains its `Kept` handles.
     fn on_raise(&mut self, options: Self::Options) {
         let _ = options;
     }
@@ -199,9 +199,9 @@ pub trait Machine: Sized + 'static {
         let _ = upcoming;
     }
 
-    /// Returns the size of the state and how close it is to its limits, for the metrics of the keyspace. Any replica
-    /// may call this many times a second, so it must be quick. It has no effect on the state, so changing it needs no
-    /// new version.
+    /// Returns the size of the state and how close it is to its limits. Margay uses the result for the metrics and the
+    /// health of the keyspace, and to plan checkpoints and memory. Any replica may call this many times a second, so it
+    /// must be quick. It has no effect on the state, so changing it needs no new version.
     fn fullness(&self) -> Option<Fullness> {
         None
     }
@@ -447,8 +447,8 @@ pub trait ApplyKept<C>: Machine {
 /// host.query(session, &Newest, |name| assert_eq!(name, Some("Ada")));
 /// ```
 pub trait Answer<Q>: Machine {
-    /// The answer for the client. If it is larger than 1 MiB, it is replaced by an error that says so: return large
-    /// collections in pages.
+    /// The answer for the client. It must fit into one network frame, which holds slightly more than 1 MiB. A larger
+    /// answer is replaced by an error that says so: return large collections in pages.
     type Output<'a>: Encode;
 
     /// Answers the query without changing the state.
@@ -540,8 +540,11 @@ pub trait Residual: Machine {
         frozen.encode_to(sink);
     }
 
-    /// Called when the group is upgraded to [`Machine::VERSION`]. Returns the machine to continue with, which uses
-    /// `options` from then on. The default freezes the machine and restores it.
+    /// Called when the group is upgraded to a later version of the machine, which can be below [`Machine::VERSION`].
+    /// Returns the machine to continue with, which uses `options` from then on. The default freezes the machine and
+    /// restores it.
+    ///
+    /// A machine with kept commands gets a call of `Machine::on_raise` instead.
     #[must_use]
     fn raise(self, options: Self::Options) -> Self {
         let frozen = self.freeze();

@@ -268,7 +268,7 @@ pub trait Operations: Machine {
     /// `Residual::restore_old` can read.
     fn try_state(version: u32, bytes: &mut Stream) -> Result<(), DecodeError>;
 
-    /// Upgrades the machine to its newest version, with these options.
+    /// Upgrades the machine to a later version, with these options.
     #[must_use]
     fn raise_state(self, options: Self::Options) -> Self;
 

@@ -13,8 +13,9 @@ pub enum SubmitError {
     /// earlier one has completed.
     #[error("the session has too much in flight")]
     WindowFull,
-    /// The client's queue of requests that wait to be sent is full. Submit the command again after an earlier one has
-    /// completed.
+    /// The client has reached one of its limits: on the requests that wait to be sent, on unanswered queries, on
+    /// sessions, or on calls that wait for the cluster map. Try again after an earlier call has completed, or a session
+    /// has ended.
     #[error("too much is waiting to be sent")]
     QueueFull,
     /// The session is not open yet, is closing, or was lost.
@@ -220,8 +221,8 @@ pub enum TokenError {
     /// The token comes from another cluster.
     #[error("the token belongs to another cluster")]
     OtherCluster,
-    /// This group has had a forced recovery since the token was created, so the writes that the token covers may be
-    /// lost.
+    /// This group has had a forced recovery since the token was created, or is a different group with the same id. The
+    /// writes that the token covers may be lost.
     #[error("the token belongs to another history of group {0}, which was recovered")]
     OtherHistory(GroupId),
     /// The keyspace of this group was deleted after the token was created, and none of the token's other groups still

@@ -62,8 +62,8 @@
 //! # Dropping a future
 //!
 //! Every future of [`Client`] and its handles may be dropped at any point, for example by `select!`. That ends the
-//! wait, but a command that was already sent is still applied. Calls that acquire a resource, such as a lock, document
-//! what happens to that resource.
+//! wait, but does not cancel a command that was already sent, unless the handle comes from `Session::giving_up`. Calls
+//! that acquire a resource, such as a lock, document what happens to that resource.
 //!
 //! # How it works
 //!

@@ -60,8 +60,8 @@ impl OptionsBuilder {
         self
     }
 
-    /// Sets the response timeout of connections. The client abandons a connection when a request on it gets no answer
-    /// for this long. The value may be at most half of the session timeout, because the client must find another node
+    /// Sets the response timeout of connections. The client abandons a connection that delivers no bytes for this long
+    /// after a request. The value may be at most half of the session timeout, because the client must find another node
     /// before its sessions expire.
     pub const fn silence(mut self, silence: Duration) -> Self {
         self.silence = Some(silence);

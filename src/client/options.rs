@@ -16,7 +16,8 @@ pub enum ReadFrom {
     /// The leader of the group.
     #[default]
     Leader,
-    /// The members other than the leader, in rotation. The leader answers if there are no other members.
+    /// The members other than the leader, in rotation. The leader answers if there are no other members, or if all of
+    /// them have refused or are unreachable.
     Followers,
     /// All members, in rotation.
     Any,
@@ -44,8 +45,8 @@ pub struct Options {
     pub session_timeout_ms: u32,
     /// The number of connections to each shard (one core of a node). Sessions are spread over these connections.
     pub connections_per_shard: u16,
-    /// The response timeout of connections. The client abandons a connection when a request on it gets no answer for
-    /// this long. The client abandons an unresponsive leader sooner if the group elects a new leader.
+    /// The response timeout of connections. The client abandons a connection that delivers no bytes for this long after
+    /// a request. The client abandons an unresponsive leader sooner if the group elects a new leader.
     pub silence_ns: u64,
     /// The delay before the first retry.
     pub retry_ns_min: u64,

@@ -27,12 +27,14 @@ public_calls!(
         /// Runs a command and returns its output. Any number of calls may run concurrently. If too many commands are in
         /// flight, a call waits for its turn before its command is sent.
         ///
-        /// On Tokio, dropping the future does not cancel a command that was sent: the command is still applied.
+        /// On Tokio, dropping the future does not cancel a command that was sent, unless this handle comes from
+        /// `giving_up`.
         ///
         /// # Errors
         /// [`ClientError::conclusion`] says whether the command may have been applied:
         ///
-        /// * After `OutcomeUnknown`, the command was sent but not answered in time. It is applied once or never.
+        /// * After `OutcomeUnknown`, the command was sent but not answered in time, or its session was lost. It is
+        ///   applied once or never.
         /// * After `NoOutput` or `BadAnswer`, the command was applied, but its output is lost.
         /// * After any other error, the command was not applied and never will be.
         pub async fn call<C: Command<M>>(&self, command: &C) -> Result<C::Output, ClientError> {
@@ -50,8 +52,8 @@ public_calls!(
         /// Runs a command at the consistency level `Linearizable`: the call also waits until the command's events have
         /// reached the sessions to which they were published.
         ///
-        /// The group waits up to five seconds for a slow session, so give this handle a longer timeout than that.
-        /// `Delivered::is_received_by_all` says whether all those sessions received the events.
+        /// By default, the group waits up to five seconds for a slow session, so give this handle a longer timeout than
+        /// that. `Delivered::is_received_by_all` says whether all those sessions received the events.
         ///
         /// # Errors
         /// Fails in the same cases as [`Self::call`].

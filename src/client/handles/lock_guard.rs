@@ -49,7 +49,7 @@ pub struct LockRequest {
 ///
 /// The client renews the lock's session ten times per session timeout. If the renewals are not confirmed, the guard
 /// reports the lock as lost before the group can grant it to another client. The lock ends without that advance warning
-/// only if its keyspace is deleted or its client is closed.
+/// only if its keyspace is deleted, its client is closed, or a forced recovery of its group discards the grant.
 ///
 /// # Examples
 ///

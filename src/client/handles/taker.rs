@@ -32,7 +32,7 @@ pub struct Taker {
     dead: bool,
     /// The taker's session. The first request opens it, and a later request reopens it if it has ended.
     session: Option<OwnSession<Queues>>,
-    /// When the last `Take` request was made.
+    /// When the last finished request of `take` was made. The requests of `ready` do not count.
     asked_ns: u64,
     /// The request in flight. It is stored here so that it survives when the caller drops its future. The mutex is
     /// never locked, and only makes `Taker` implement `Sync`.
@@ -66,7 +66,8 @@ public_calls!(
         /// group, not by polling. With `Duration::MAX`, it has no time limit.
         ///
         /// On Tokio, the future may be dropped at any point, for example by `select!`. The next call then returns the
-        /// items that the dropped call had requested, with the `count` and `lease` of the dropped call.
+        /// items that the dropped call had requested, with the `count` and `lease` of the dropped call. If that lease
+        /// may have run out meanwhile, the next call makes a new request instead.
         ///
         /// # Errors
         /// Returns `Refused` if the queue rejects the request, and `Call` if the request fails. Returns `LeaseEnded` if

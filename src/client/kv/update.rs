@@ -9,7 +9,8 @@ use crate::watch::Interruption;
 pub enum Start {
     /// The watch starts with the store's next revision.
     Now,
-    /// The watch first delivers the current values of the watched keys in one update, and then their changes.
+    /// The watch first delivers the current values of the watched keys in one update, and then their changes. That
+    /// first update is left out if none of the keys exists.
     PresentValues,
     /// The watch starts with the first revision after this one. To resume an earlier watcher of the same keys, pass its
     /// `revision()`.

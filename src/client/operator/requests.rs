@@ -97,9 +97,9 @@ impl Line {
 
 /// Sends a request to a cluster, and returns the response of the first of `endpoints` that can answer it.
 ///
-/// Skips nodes that cannot be reached, hang, or belong to no cluster yet. If a node names the leader, the request is
-/// sent to the leader. While the refusals are transient, for example during an election, all nodes are tried again
-/// until the deadline.
+/// Skips nodes that cannot be reached, hang in the handshake, or belong to no cluster yet. A node that hangs after the
+/// handshake is awaited until the deadline. If a node names the leader, the request is sent to the leader. While the
+/// refusals are transient, for example during an election, all nodes are tried again until the deadline.
 ///
 /// # Errors
 /// Fails if no node can be reached, the deadline passes, or the cluster refuses the request. The error is that of the

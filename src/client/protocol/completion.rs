@@ -10,6 +10,9 @@ use margay_wire::Refusal;
 use std::collections::VecDeque;
 
 /// The outcome of a command or a query.
+///
+/// For a command without a session, the outcome describes only the last attempt to send it. An earlier attempt may have
+/// been applied too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome<'a> {
     /// The command was applied once, or the query was answered, with this output.

@@ -1,8 +1,8 @@
 //! Limits the number of concurrent calls, so that excess calls wait instead of failing with `QueueFull`.
 //!
-//! The client refuses a command if too many commands or bytes of its session are waiting to be sent. A call that first
-//! acquires permits here stays within both limits. Calls get their permits in order of arrival. The same type also
-//! limits the queries and the sessions of a client.
+//! The client refuses a command if too many commands or bytes of its session are waiting to be sent. A session stays
+//! within both limits if all its calls first acquire permits here. Calls get their permits in order of arrival. The
+//! same type also limits the queries and the sessions of a client.
 
 use crate::calls::answer::Permit;
 use crate::calls::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};

@@ -47,7 +47,7 @@ pub struct Client {
     /// The options for the sessions and queries of this handle. The option `renewal` applies only to sessions opened
     /// with `open_own`.
     strategy: Strategy,
-    /// Limits the number of concurrent queries and of commands that are sent without a session.
+    /// Limits the concurrent calls of `query_in_turn` and `submit_loose`.
     query_permits: CallSemaphore,
     /// Limits the number of sessions. Each session reserves a slot in the request queue, so there are fewer permits
     /// than the queue has slots.

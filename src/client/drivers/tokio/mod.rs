@@ -44,7 +44,8 @@
 //! and ends. [`Client::close`] starts that shutdown at once and waits for it. If the runtime ends first, sessions that
 //! could not be closed expire after their session timeout.
 //!
-//! **Time** always comes from the host's clock, even when a test pauses the clock of the runtime.
+//! **Time.** Deadlines are measured on the host's clock, even when a test pauses the clock of the runtime. Waits for
+//! free capacity and for events use the timers of the runtime.
 //!
 //! In this folder, `client`, `session`, `call`, `events` and `typed` define the handles, and `call_semaphore` makes
 //! their calls wait for capacity. `driver` is the task, and `sockets` does its I/O. The crate's module `calls` tracks

@@ -266,7 +266,8 @@ impl Session {
             .map(Events::new)
     }
 
-    /// Returns why the session was lost, or `None` if it is still open or was closed on request.
+    /// Returns why the session was lost, or `None` if it is still open or was closed on request. The client remembers
+    /// only the last `limits::ENDED_SESSIONS_MAX` losses, and returns `None` for older ones too.
     ///
     /// # Errors
     /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.

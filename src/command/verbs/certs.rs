@@ -127,7 +127,8 @@ impl Certs {
 }
 
 /// Implements `--if-missing`. Returns whether a certificate of this name exists, and if so prints that as the result.
-/// Fails if the existing certificate is for another cluster or lacks one of `hosts`.
+/// Fails if the folder's authority is for another cluster than `cluster`, or if the existing certificate is unusable or
+/// lacks one of `hosts`.
 fn keep_existing(
     console: &Console,
     (folder, name): (&Path, &str),

@@ -46,7 +46,8 @@ struct Row {
     change: String,
     groups_left: u32,
     groups_stuck: u32,
-    /// The bytes that the new replicas have received so far. Counts only replicas that are still catching up.
+    /// An estimate of the bytes that the new replicas have received so far. Counts only replicas that are still
+    /// catching up.
     done_bytes: u64,
     /// An estimate of the bytes that the replicas that are catching up still lack.
     left_bytes: u64,

@@ -323,7 +323,8 @@ impl Restore {
     }
 }
 
-/// Fails if the keyspaces cannot fit into the cluster, regardless of the nodes on which their groups are placed.
+/// Fails if the keyspaces do not seem to fit into the cluster. The estimate puts each group in turn on the nodes with
+/// the most remaining capacity. The cluster may place the groups differently.
 fn require_capacity<'a>(
     jobs: impl Iterator<Item = &'a RestoreJob>,
     map: &Map,

@@ -1,11 +1,12 @@
 //! Backs up the replicas in the data directory of a stopped node.
 //!
 //! Each replica's state machine is rebuilt from its checkpoint and its *kept entries*, the log entries that the machine
-//! keeps as part of its state. The rest of the log is then applied, and the resulting state is saved.
+//! keeps as part of its state. The rest of the log is then applied, and the resulting state is saved. If the machine
+//! cannot be run, only the checkpoint is saved.
 //!
-//! A log on disk does not record how much of it is committed. All intact entries are applied, because the most recently
-//! acknowledged commands are at the end of the log. The manifest records which entries may be uncommitted, and what
-//! could not be saved.
+//! A log on disk does not record how much of it is committed. It is applied as far as possible, because the most
+//! recently acknowledged commands are at its end. Damage, or an entry that stops the machine, ends the replay early.
+//! The manifest records which entries may be uncommitted, and what could not be saved.
 
 use super::manifest::{KeyLayout, Manifest, SavedGroup, SavedKeyspace};
 use super::pacer::{AttemptError, Pacer};

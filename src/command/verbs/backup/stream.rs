@@ -4,8 +4,8 @@
 //! therefore needs space for one group in `TMPDIR`. If a group is saved again after a failed attempt, its files occur
 //! twice in the archive, and the later copy wins, as with `tar`.
 //!
-//! The reader unpacks the complete archive into `TMPDIR`, because a restore verifies every file before it creates
-//! anything.
+//! The reader unpacks the complete archive into `TMPDIR`, because a restore verifies all files that it needs before it
+//! creates anything.
 
 use super::manifest::MANIFEST_HASH;
 use super::pacer::Pacer;

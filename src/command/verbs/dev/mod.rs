@@ -138,8 +138,9 @@ struct Startup<'a> {
 }
 
 impl Dev {
-    /// Returns `--listen`, `--etcd` and `--gateway` as they were given, each preceded by a space. The folder does not
-    /// store these options, so the printed command that restarts the cluster must repeat them.
+    /// Returns those of `--listen`, `--etcd` and `--gateway` that were given, each with its address and preceded by a
+    /// space. The folder does not store these options, so the printed command that restarts the cluster must repeat
+    /// them.
     fn unstored_options(&self) -> String {
         let listen = self
             .listen

@@ -1,5 +1,5 @@
-//! Defines the command-line options of a door (a proxy that serves etcd's API). The subcommands `etcd`, `dev --etcd`
-//! and `generate systemd --etcd` share them.
+//! Defines the command-line options of a door (a proxy that serves etcd's API). The subcommands `etcd` and
+//! `generate systemd --etcd` take them. `dev --etcd` runs its door with their defaults.
 
 use crate::local::door::{self, Admission, address};
 use crate::terminal::argument_value;

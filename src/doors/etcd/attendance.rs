@@ -1,8 +1,9 @@
 //! Reports to the store (the `kv` keyspace) that a door (the etcd proxy) is serving clients.
 //!
-//! While no door serves, clients cannot renew their leases. The store therefore gives a lease up to one more TTL after
-//! such an outage. The store assumes an outage unless a door has recently sent an `Attend` command. So that leases
-//! still expire on time, each door polls the store, and sends `Attend` whenever a lease is about to expire.
+//! While no door serves, clients cannot renew their leases. If a lease was granted with `GrantWithGrace`, the store
+//! therefore gives it up to one more TTL after such an outage. The store assumes an outage unless a door has recently
+//! sent an `Attend` command. So that leases still expire on time, each door polls the store, and sends `Attend`
+//! whenever a lease is about to expire.
 //!
 //! *Log time* is the store's replicated clock. *Local time* is the clock of this process.
 

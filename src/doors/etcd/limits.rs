@@ -166,7 +166,8 @@ pub(super) const CATCH_UPS_MAX: usize = 2;
 /// `Attend` command, and the minimum time allowed for reopening a session.
 pub(super) const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The maximum number of logins and new passwords that wait to be hashed. Further ones get `too many requests`.
+/// The maximum number of logins and new passwords that are being hashed or wait for that. Further ones get
+/// `too many requests`.
 pub(super) const HASHES_WAITING_MAX: usize = 256;
 
 /// How long the calls in progress may take to finish when the door stops.

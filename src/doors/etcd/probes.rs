@@ -1,5 +1,5 @@
-//! Answers the etcd proxy's HTTP probes (`/health`, `/livez`, `/readyz` and `/version`), and any other GET request
-//! except `/metrics`.
+//! Answers the etcd proxy's HTTP probes (`/health`, `/livez`, `/readyz` and `/version`). It also answers any other
+//! request that is not a POST or that arrives at the metrics address, except for `/metrics`.
 
 use super::maintenance::VERSION;
 use super::protocol::{Body, plain};

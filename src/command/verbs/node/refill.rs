@@ -24,9 +24,11 @@ use std::time::Duration;
 const GROUPS_AT_ONCE_MAX: usize = 16;
 
 /// How long to wait for the node to create a group's new replica, before giving up and moving on to the next group.
+/// `--timeout` overrides this.
 const CREATION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long to wait for the node to create its replica of group 0, which is not queued behind other replicas.
+/// `--timeout` overrides this.
 const SYSTEM_CREATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum number of failed groups that are listed with their reason. Further failed groups are only counted.

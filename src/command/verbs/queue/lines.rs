@@ -1,4 +1,5 @@
-//! Reads the lines of a file or a pipe for `margay queue push --lines`, in batches that each fit into one push command.
+//! Reads the lines of a file or a pipe for `margay queue push --lines`, in batches. Each batch is sent as one push
+//! command. A very long line can make its batch too large for a command, and the push then fails.
 
 use crate::terminal::{ByteFormat, refused};
 use margay_engine::codes::{Code, Failure};

@@ -13,7 +13,8 @@
 //! a command fails while the worker is stopping, its item is only put back.
 //!
 //! An item is *suspect* if it may have crashed its previous worker. With `--parallel`, such an item runs alone from try
-//! `ISOLATED_TRY` on, so that another crash does not use up the tries of other items.
+//! `ISOLATED_TRY` on, so that another crash does not use up the tries of other items. If the other workers stay busy
+//! for `ISOLATION_TIMEOUT`, the item runs beside them after all.
 
 use super::super::lock::job::{Job, POLL_PAUSE, Stage, not_started};
 use super::super::lock::signals::{ENDING, Signals};

@@ -251,8 +251,8 @@ impl Services {
     }
 }
 
-/// Starts a thread that avoids the CPU cores of the node's shards. The child processes of that thread inherit this
-/// restriction.
+/// Starts a thread that avoids the CPU cores of the node's shards, unless every allowed core has a shard. The child
+/// processes of that thread inherit this restriction.
 fn spawn(
     name: &str,
     shards: &[ShardPlacement],

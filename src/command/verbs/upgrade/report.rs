@@ -30,7 +30,8 @@ pub(super) struct Report {
 pub(super) struct ReportNode {
     pub(super) node: u16,
     pub(super) address: String,
-    /// The node's version of Margay; null if the node does not answer, or is too old to report it.
+    /// The node's version of Margay. Null if the node does not answer, is too old to report it, or is excluded by
+    /// `--without`.
     pub(super) binary: Option<String>,
     pub(super) rules_newest: Option<u16>,
     /// The number of the node's replicas whose groups have not been upgraded to the versions in force yet.
@@ -43,12 +44,13 @@ pub(super) struct ReportNode {
 #[derive(Serialize)]
 pub(super) struct ReportMachine {
     pub(super) name: String,
-    /// The newest version that all nodes have.
+    /// The newest version that all nodes have, apart from those that `--without` excludes. Null if one of them lacks
+    /// the machine, or has not reported its versions.
     pub(super) offered: Option<u32>,
     pub(super) in_force: Option<u32>,
     /// The newest version that any node has.
     pub(super) newest: Option<u32>,
-    /// The addresses of the nodes that lack the version `newest`.
+    /// The addresses of the nodes that have reported their versions, and lack the version `newest`.
     pub(super) lacked_by: Vec<String>,
     /// The oldest version of the machine that has applied one of the kept entries, on any node that answers.
     pub(super) oldest_live: Option<u32>,

@@ -12,8 +12,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
-/// The options that a workload file may set. They only describe the load, so a file cannot choose the target cluster or
-/// the server program.
+/// The options that a workload file may set. They describe the load, its faults and its limits, so a file cannot choose
+/// the target cluster or the server program.
 const WORKLOAD_KEYS: [&str; 22] = [
     "machine",
     "batch",

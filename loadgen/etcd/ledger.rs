@@ -7,7 +7,8 @@
 //!   acknowledged before the read was sent.
 //! * At most one transaction replaces a given version of a key.
 //! * A watcher receives rising revisions (checked in `jobs`), and one event for each put (checked in `round`).
-//! * At the end, each key has the value of its last write. A key that was written with a lease is gone.
+//! * At the end, each key has the value of its last write, and a key that was written with a lease is gone. This rule
+//!   is relaxed for a key if a write to it has failed.
 
 use super::keys::decode_value_header;
 use super::messages::KeyValue;

@@ -56,7 +56,7 @@ pub(super) struct AuthResponse {
     pub(super) token: String,
 }
 
-/// The response to a put, or to the revocation of a lease.
+/// The response to a put.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct PutResponse {
     #[prost(message, optional, tag = "1")]

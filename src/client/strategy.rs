@@ -12,7 +12,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadAt {
-    /// The leader.
+    /// The leader. For a query without a session, `Options::read_from` chooses the replica instead, and its default is
+    /// the leader.
     #[default]
     Leader,
     /// A member other than the leader, which may be a passive (non-voting) replica. Clients spread their reads over

@@ -309,7 +309,8 @@ impl Protocol {
         key
     }
 
-    /// Closes a session after the outcomes of all its commands are known.
+    /// Closes a session after the outcomes of all its commands are known. The session of an idempotency key is not
+    /// closed: the client detaches from it immediately.
     pub fn close_session(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -444,6 +445,8 @@ impl Protocol {
     /// Tries to cancel a command, by sending a skip (a no-op) under its sequence number. The command still completes,
     /// and its outcome shows whether the command or the skip was applied. The refusal `Skipped` means that the command
     /// never will be applied.
+    ///
+    /// In the session of an idempotency key, no skip is sent. The client detaches from that session instead.
     pub fn give_up(&mut self, key: SessionKey, sequence: SequenceNumber) {
         self.cancel(key, sequence);
     }

@@ -47,7 +47,8 @@ impl Protocol {
     }
 
     /// Submits a command without a session (consistency level `None`). The command is not ordered with other commands.
-    /// It is resent until it is answered, so it may be applied more than once. It completes like a query.
+    /// It is resent until it is answered or its deadline passes, so it may be applied more than once. It completes like
+    /// a query.
     pub fn submit_loose(
         &mut self,
         group: GroupId,

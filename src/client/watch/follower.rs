@@ -333,8 +333,8 @@ impl<L: GroupAccess> GroupWatchTask<L> {
     }
 }
 
-/// Converts an error into an interruption if a retry may fix it. Otherwise returns the error that ends the watch.
-/// Callers set `may_wait` only if the watch has started and the client is not closed. Without it, every error is final.
+/// Converts an error into an interruption if a retry may fix it. Otherwise returns the error that ends the watch. If
+/// `may_wait` is false, for example because the client is closed, every error is final.
 pub(crate) fn classify_error(
     error: WatchError,
     may_wait: bool,

@@ -347,8 +347,8 @@ impl UpdateSender {
 }
 
 impl Drop for UpdateSender {
-    /// Ends the watch, so that the program does not wait forever. This matters only if the follower's runtime shuts
-    /// down, because the follower otherwise runs until the watch has ended.
+    /// Ends the watch, so that the program does not wait forever. This matters if the follower stops before the watch
+    /// has ended, for example because its runtime shuts down.
     fn drop(&mut self) {
         self.fail(ClientError::Refused(Refusal::SessionClosed).into());
     }

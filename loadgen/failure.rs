@@ -2,9 +2,9 @@
 //! that give details or suggest a remedy. It is printed like this:
 //!
 //! ```text
-//! loadgen: the check failed: a hash differs
-//!   session   17 of group 3
-//!   expected  count 4,711 and hash 5c1e90a2b3c4d5e6
+//! loadgen: the check failed: a session was lost
+//!   command  4711 of session 17 in group 3
+//!   index    52803
 //! ```
 
 use margay_client::ClientError;

@@ -59,7 +59,8 @@ struct PendingRead {
     key_read: KeyRead,
 }
 
-/// The numbers of operations that failed in the measured time, which follows the warm-up.
+/// The numbers of operations that failed. `ClientStates` counts only measured operations, but `loadgen etcd` also
+/// counts the failures of the warm-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Errors {
     pub(crate) writes: u64,

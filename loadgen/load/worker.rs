@@ -39,7 +39,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-/// The session timeout. It is long enough for sessions to survive pauses of the cluster and of this process.
+/// The session timeout. It is long, so that sessions survive short pauses of the cluster and of this process.
 const SESSION_TIMEOUT_MS: u32 = 30_000;
 
 /// The longest wait in one turn. A signal to stop is checked after each turn.

@@ -262,7 +262,8 @@ pub(crate) struct CheckReport {
     pub(crate) index: u64,
     /// The smallest number of replicas that were compared in any group.
     pub(crate) replicas: usize,
-    /// The number of members of the group that `replicas` refers to. Members that were not compared did not answer.
+    /// The number of members of the group that `replicas` refers to. Members that were not compared did not answer, or
+    /// had no complete replica.
     pub(crate) members: usize,
     /// The replicas' effect chain at `index`. The effect chain is a running hash of the results of applying the log.
     pub(crate) effect_chain: String,

@@ -114,8 +114,9 @@ pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
             .with("suspended for", format!("{stalled_s:.1} s"))
             .remedy("give it a core of its own, and a --warmup for its first burst"));
     }
-    // A busy or suspended generator is tolerated here and above if the cluster was started for the run. Such a cluster
-    // shares the generator's host, so the run only shows that Margay works, not how fast it is.
+    // This rule and the previous rule do not apply if the cluster was started for the run. Such a cluster shares the
+    // generator's host, so the run only shows that Margay works, not how fast it is. In an open loop, a busy generator
+    // still fails `generator.valid` above.
     if report.is_limited_by_generator() && !report.cluster.spawned {
         let title =
             "the run is invalid: the generator was busy all the time, so it measured its own limit";

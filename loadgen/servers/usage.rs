@@ -12,8 +12,8 @@ const TICKS_PER_SECOND: u64 = 100;
 const USER_FIELD: usize = 11;
 const SYSTEM_FIELD: usize = 12;
 
-/// Returns the processor time (user and system) of a process, given as a pid or `self`. Returns `None` if the process
-/// no longer exists.
+/// Returns the processor time (user and system) of a process, given as a pid or `self`, or of the calling thread, given
+/// as `thread-self`. Returns `None` if the time cannot be read, for example because the process no longer exists.
 pub(crate) fn cpu_time(process: &str) -> Option<Duration> {
     parse_cpu_time(&fs::read_to_string(format!("/proc/{process}/stat")).ok()?)
 }

@@ -19,7 +19,8 @@ pub(super) struct Difference {
 }
 
 /// Returns all differences between the sides. Fails if a condition differs within a side, or differs between the sides
-/// and is not named in `vary`. Also fails if `vary` names an unknown condition.
+/// and is not named in `vary`. A condition that only one of two runs has recorded causes no failure. Also fails if
+/// `vary` names an unknown condition.
 pub(super) fn between(
     base: &[SavedRun],
     new: &[SavedRun],

@@ -19,8 +19,8 @@ use serde::Serialize;
 /// The smallest gain that justifies changing a setting: 5 %.
 const GAIN_MIN: f64 = 1.05;
 
-/// A candidate wins once it has gained at least `GAIN_MIN` in this many rounds, even if its confidence interval is
-/// still too wide to prove the gain.
+/// A candidate wins once it has gained at least `GAIN_MIN` in this many rounds, unless it is `Harmful`. It wins even if
+/// its confidence interval is still too wide to prove the gain.
 const WINS: usize = 4;
 /// A candidate loses after this many rounds without a gain of `GAIN_MIN`. A single stall of the host thus cannot decide
 /// the outcome.

@@ -51,7 +51,8 @@ impl Server {
     /// gateway can call it.
     ///
     /// # Panics
-    /// Panics if the name is already taken.
+    /// Panics if the name is already taken. The exceptions are the built-in machines `kv`, `lock` and `queue`, which
+    /// `M` replaces.
     #[must_use]
     pub fn machine<M: Operations>(self, name: &'static str) -> Self {
         Self {
@@ -61,7 +62,11 @@ impl Server {
         }
     }
 
-    /// Registers the built-in machines, such as `kv`, `map`, `lock` and `queue`.
+    /// Registers the built-in machines, such as `kv`, `map`, `lock` and `queue`. If your own machine is called `kv`,
+    /// `lock` or `queue`, it takes precedence.
+    ///
+    /// # Panics
+    /// Panics if the name `bench` or `map` is already taken.
     #[must_use]
     pub fn ready_machines(self) -> Self {
         Self {

@@ -49,7 +49,11 @@ mod json {
     pub(crate) use describe;
 }
 
-/// Adds the built-in state machines to a registry, under the names by which keyspaces refer to them.
+/// Adds the built-in state machines to a registry, under the names by which keyspaces refer to them. Another machine
+/// that is called `kv`, `lock` or `queue` takes precedence.
+///
+/// # Panics
+/// Panics if the name `bench` or `map` is already taken.
 #[must_use]
 pub fn ready_machines(registry: Registry) -> Registry {
     registry

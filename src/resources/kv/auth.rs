@@ -1,5 +1,5 @@
-//! Defines the operations on users and roles, and the wrapper `As`, with which an operation names its caller. These
-//! operations need at least version 3 of the `kv` machine.
+//! Defines the operations on users and roles, and the wrapper `As`, with which an operation names its caller. The
+//! commands among them need at least version 3 of the `kv` machine.
 
 use super::keys::Keys;
 use alloc::vec::Vec;
@@ -60,7 +60,7 @@ pub enum Denial {
     RoleNotGranted,
     /// The role has no permission for exactly these keys.
     PermissionNotGranted,
-    /// The change would lock the user `root` out, or the key range of a permission is empty.
+    /// The change would lock the user `root` out, or a permission has an empty first key or an empty key range.
     Unfit,
     /// The user or the password of a login is wrong.
     WrongPassword,
@@ -187,7 +187,8 @@ pub struct Login<'a>(
     pub TokenHash,
 );
 
-/// Reports that these tokens were used, which extends their lifetime. A token expires after five minutes without use.
+/// Reports that these tokens were used, which extends their lifetime. A token expires after a little over five minutes
+/// without use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct KeepTokens(pub Vec<TokenHash>);

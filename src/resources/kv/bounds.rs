@@ -1,7 +1,8 @@
 //! The limits of the `kv` machine. They determine the result of applying a log entry, on which all replicas must agree.
 //! So changing a limit needs a new version of the machine.
 //!
-//! A *plain* transaction is a `Txn` that is sent on its own. A `Transaction` wraps a `Txn`, and has higher limits.
+//! A *plain* transaction is a `Txn` that is sent on its own. A `Transaction` wraps a `Txn`, and has higher limits on
+//! its keys. It can have any number of steps if it is uploaded.
 
 use serde::{Deserialize, Deserializer, de};
 

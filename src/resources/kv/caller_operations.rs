@@ -1,5 +1,5 @@
 //! Implements the operations on keys and leases that name their caller, so that the `kv` machine can check the caller's
-//! rights. They need at least version 3 of the machine.
+//! rights. The commands among them need at least version 3 of the machine.
 
 use super::accounts::require;
 use super::auth::{Access, As, Caller};

@@ -1,5 +1,6 @@
 //! The operations with which doors (proxies that serve etcd's API) get a [grace period](super::grace) for their
-//! clients' leases, so that an outage of the doors does not make the leases expire. They need version 4 of the machine.
+//! clients' leases, so that an outage of the doors does not make the leases expire. The commands among them need
+//! version 4 of the machine.
 
 use super::auth::As;
 use super::commands::{Grant, Lease, Refused};

@@ -45,7 +45,8 @@ impl Import {
         }
     }
 
-    /// Adds a lease, which has `remaining_seconds` left when the first session opens on the store.
+    /// Adds a lease, which has `remaining_seconds` left when the first session opens on the store. Both times are
+    /// clamped to the range from `TTL_SECONDS_MIN` to `TTL_SECONDS_MAX`.
     ///
     /// # Errors
     /// Fails if a lease with this id exists already, or if the id is 0.

@@ -240,7 +240,8 @@ pub struct Status;
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Standing {
-    /// A random id, chosen when the store was first used. A restored store keeps its id.
+    /// The id of the store. It is chosen at random when the store is first used, or given by an import. A restored
+    /// store keeps its id.
     pub id: u64,
     /// The revision of the store.
     pub revision: u64,

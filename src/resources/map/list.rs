@@ -33,7 +33,7 @@ pub struct List<'a> {
     /// The last key of the previous page. Only keys after it are listed.
     #[serde(borrow, serialize_with = "whole_or_none")]
     pub after: Option<&'a [u8]>,
-    /// The maximum number of keys in the page. A page with fewer keys need not be the last one.
+    /// The maximum number of keys in the page. 0 counts as 1. A page with fewer keys need not be the last one.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub keys_max: u32,
     /// The maximum number of bytes of each value. Longer values are truncated.

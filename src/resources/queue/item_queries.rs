@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 const PAGE_BYTES_MAX: usize = 512 << 10;
 
 /// Asks for the unique keys of up to 1,024 leased items. The key of an item whose lease has ended is `None`. The whole
-/// answer is `None` while the group runs version 1 of the machine.
+/// answer is `None` until the group has applied a push or a take under version 2 or later of the machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -69,7 +69,7 @@ pub struct ListDead<'a> {
     /// The name of the queue.
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
-    /// The maximum number of items. An answer has no more than 1,024 items, or about 512 KiB.
+    /// The maximum number of items. 0 counts as 1. An answer has no more than 1,024 items, or about 512 KiB.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub count: u32,
     /// The `next` of the previous page, or `None` for the first page.

@@ -143,8 +143,8 @@ impl<'a> Push<'a> {
     }
 }
 
-/// Leases the next items of a queue to the session. Returns as many items as are ready, up to `count` and up to the
-/// size limit of an output.
+/// Leases the next items of a queue to the session. Returns the items that are ready, up to `count`, up to 1,024, and
+/// up to the size limit of an output. An item that may have crashed its previous worker is returned alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]

@@ -6,7 +6,7 @@
 //! | numbers | meaning | nearest [`Code`] |
 //! | --- | --- | --- |
 //! | 0 | success | |
-//! | 1..=99 | the request was refused, and changed nothing | `BadRequest`, which is not retried |
+//! | 1..=99 | the request was refused, and changed nothing (but see `NotReady`) | `BadRequest`, which is not retried |
 //! | 100..=199 | the session does not exist, or has ended | `SessionExpired` |
 //! | 200..=299 | the outcome is final, but no output is available | `OutputGone` |
 //! | 300..=399 | the outcome is not known yet: retry | `LeadershipLost`, without a leader |
@@ -99,8 +99,9 @@ codes! {
 
         /// This replica is not the group's leader. The refusal may name the leader.
         NotLeader = 1, "not the leader";
-        /// The node cannot handle the request yet, so retry it. For example, a new leader has not applied an entry of
-        /// its term, or a replica lags behind.
+        /// The node cannot answer the request yet, so retry it. For example, a new leader has not applied an entry of
+        /// its term, or a replica lags behind. An operator's request also gets this code while the change that it has
+        /// begun is in progress.
         NotReady = 2, "not ready";
         /// The group sheds load, so that it stays fast for the requests that it has accepted.
         Overloaded = 3, "overloaded";
@@ -110,7 +111,8 @@ codes! {
         NextIs = 5, "earlier commands are missing";
         /// The command exceeds the group's size limit.
         CommandTooLarge = 6, "command too large";
-        /// The active version of the state machine has no such operation, or the operation's bytes cannot be decoded.
+        /// The active version of the state machine has no such operation, the operation's bytes cannot be decoded, or a
+        /// query has panicked.
         BadOperation = 7, "unknown or malformed operation, or one that is nested too deeply, or its \
             version is not in force yet: see `margay upgrade status`";
         /// The node has no replica of the group.

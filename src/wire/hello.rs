@@ -213,10 +213,11 @@ impl Hello {
         zerocopy::transmute!(layout)
     }
 
-    /// Decodes a hello.
+    /// Decodes a hello. A refusal code that is not in `Code` is decoded as the fallback code for its range of numbers.
     ///
     /// # Errors
-    /// Fails if the bytes have a different format, are damaged, or contain a number that this version does not know.
+    /// Fails if the bytes have a different format or are damaged, if the kind is unknown, or if the refusal code is
+    /// outside all ranges.
     pub fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Self, WireError> {
         let layout: &Layout = layout::exactly(WHAT, bytes)?;
         let (stored, computed) = (layout.crc.get(), layout.checksum());

@@ -45,7 +45,7 @@ pub enum Refusal {
         /// The size of the largest payload that the group accepts.
         bytes_max: u32,
     },
-    /// The state machine does not know the operation, or cannot decode it. Do not retry it.
+    /// The state machine does not know the operation or cannot decode it, or a query has panicked. Do not retry it.
     BadOperation,
     /// The node has no replica of the group. Fetch a newer cluster map.
     UnknownGroup,
@@ -173,6 +173,9 @@ impl Refusal {
 
     /// Returns whether it is certain that *this request* has changed nothing, and never will. An earlier transmission
     /// of the same command may still have been applied, which only the client's session can determine.
+    ///
+    /// Do not rely on the result for `NotReady`. For example, an operator's request gets that refusal while the change
+    /// that it has begun is in progress.
     #[must_use]
     pub const fn is_known_not_applied(&self) -> bool {
         match self.code().number() {

@@ -25,8 +25,9 @@ pub struct KeptNodes {
     /// The newest node table that the node has seen. It is empty as long as the nodes can be derived from the cluster's
     /// initial configuration and its recorded node replacements (`system::Places`).
     pub table: NodeTable,
-    /// The rows that a forced recovery of group 0 has dropped from the table, and may still merge back. If this node's
-    /// own row is among them and says that the node is gone, the node obeys it. It does not act on the other rows.
+    /// The rows that a forced recovery of group 0 has dropped from the table or reverted to an older state, and may
+    /// still merge back. If the table has no row for this node, and its row here says that it is gone, the node obeys
+    /// that row. It does not act on the other rows.
     pub former: Vec<NodeRow>,
     /// The new node addresses that an operator has given to this node, and that are not in the table yet.
     pub addresses: Vec<NodeAddress>,

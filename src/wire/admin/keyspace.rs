@@ -35,12 +35,14 @@ pub enum KeyspaceRefusal {
     UnknownMachine,
     /// The options are not valid. For example, the machine cannot decode them.
     BadOptions,
-    /// The number of groups is 0, or larger than the cluster allows.
+    /// The number of groups is 0, or larger than the cluster allows. The refusal also occurs, with a `max` of 0, if the
+    /// names of all keyspaces and their machines would be too long in total.
     BadGroupCount {
         /// The largest number that is allowed.
         max: u32,
     },
-    /// The cluster has fewer nodes than the requested number of replicas, or a group cannot have that many.
+    /// The requested number of replicas is too large: the cluster has too few nodes, too few of them answer to form a
+    /// quorum, or a group cannot have that many.
     BadReplicaCount {
         /// The largest number that is allowed.
         max: u16,
@@ -52,7 +54,7 @@ pub enum KeyspaceRefusal {
 pub enum KeyspaceCreated {
     /// The keyspace was created. Its nodes create the groups at once.
     Created(Keyspace),
-    /// The keyspace already existed, and was created by an identical request.
+    /// The keyspace already existed, and its settings match the request.
     Existed(Keyspace),
     /// The keyspace was not created, for the given reason.
     Refused(KeyspaceRefusal),

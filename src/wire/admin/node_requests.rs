@@ -31,14 +31,14 @@ pub struct KnownNodes {
     /// The node's copy of the node table. Its addresses include the overrides from `AddressesSet`.
     pub table: NodeTable,
     /// The rows that the node's copy had before an operator recovered group 0 by force, and that the recovered table
-    /// lacks.
+    /// lacks, or has only in an older state.
     pub former: Vec<NodeRow>,
     /// The newest rules (cluster version) that the node's binary supports.
     pub rules_newest: Rules,
     /// The state machines in the node's binary.
     pub machines: Vec<MachineOffer>,
     /// The number of replicas that the node still holds, not counting that of group 0. `None` unless the node is
-    /// leaving.
+    /// leaving, and all its shards have reported their counts.
     pub held_count: Option<u32>,
 }
 

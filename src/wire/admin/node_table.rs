@@ -33,7 +33,8 @@ pub enum NodeState {
     Joining,
     /// The node gets replicas, and leads groups.
     Active,
-    /// The node keeps its replicas, but gets no new ones. It leads no group that another node can lead.
+    /// The node keeps its replicas. It gets a replica of a new group only if too few other nodes are available. It
+    /// leads no group that another node can lead.
     Draining,
     /// The node's replicas are moving to other nodes. Afterwards the node is `Gone`.
     Leaving,

@@ -69,7 +69,8 @@ pub enum ReplicaRecovered {
     Changed(Remains),
     /// The replica has lost too much data for the group to continue with it.
     TooDamaged,
-    /// The group cannot continue with this replica, because it has no vote and may lack any part of the log.
+    /// The group cannot continue with this replica. Either the replica has no vote and may lack any part of the log, or
+    /// it still waits for the state of a backup that is being restored.
     NoVote,
     /// The cluster version is too old for a forced recovery. The value is the version that is required.
     RulesNeeded(Rules),

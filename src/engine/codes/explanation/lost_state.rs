@@ -48,9 +48,10 @@ pub(super) const GROUP_RECOVERED: Explanation = Explanation {
               of the others were lost, damaged or contradicted it.",
     danger: "Commands that only the other replicas had are lost. Nodes that were given up still have the old state. If \
              a majority of them starts again, they serve it until they meet a survivor.",
-    done: "The recovery ended all sessions of the group: their clients learn that the outcome of their last commands \
-           is unknown. The recovery made this replica the only voter. Each other node gets a new replica as soon as it \
-           is connected, and the old one ends, unless it has entries that this one lacks (M224).",
+    done: "Clients cannot continue their sessions of the group, and learn that the outcome of their commands in flight \
+           is unknown. The state machine sees these sessions end later, usually when they time out. The recovery made \
+           this replica the only voter. Each other node gets a new replica as soon as it is connected, and the old one \
+           ends, unless it has entries that this one lacks (M224).",
     remedy: "Wait until `margay health` reports no problem. Replace nodes that are lost for good with `margay node \
              replace`.",
     avoid: "Do not start nodes again that were given up as lost.",

@@ -36,7 +36,7 @@ pub enum Transport {
     Datagram,
 }
 
-/// The delays and loss rates of the virtual network. Each run draws them from its seed.
+/// The delays and loss rates of the virtual network. An ordinary run draws them from its seed.
 #[derive(Clone, Copy, Debug)]
 pub struct NetworkOptions {
     /// The shortest delay of a packet.

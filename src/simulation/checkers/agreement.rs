@@ -184,7 +184,8 @@ pub struct AgreementChecker {
     pub groups: BTreeMap<GroupId, ObservedGroup>,
     /// The deliberate bugs and the state size of each group that runs a `FaultyMachine`.
     pub mistake_plans: BTreeMap<GroupId, MistakePlan>,
-    /// The proposed session expiries that were first seen since the caller last emptied this list.
+    /// The proposed session expiries that were first seen since the caller last emptied this list. The payload of every
+    /// `Expire` entry is read as a list of session ids, even if the entry only sets the owner of a session.
     pub expiries: Vec<SessionExpiry>,
     /// The replicas that have, at some time, dropped their machine's state for lack of memory.
     pub unloaded: BTreeSet<(NetworkSlot, GroupId)>,

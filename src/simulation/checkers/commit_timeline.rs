@@ -21,7 +21,8 @@ pub(crate) struct CommitTimeline {
 }
 
 impl CommitTimeline {
-    /// Records the current commit index of each group. Called after each step of the simulation.
+    /// Records the current commit index of each group. `run::backups` calls this after each step of the simulation, for
+    /// as long as it takes backups.
     pub(crate) fn sample(&mut self, agreement: &AgreementChecker) {
         self.step += 1;
         for (group, observed) in &agreement.groups {

@@ -191,7 +191,8 @@ impl FileContents {
     }
 
     /// Simulates a power cut. `outcomes` first decides about the file's length, if its growth is not durable. It then
-    /// decides about each pending sector, in the order of the writes.
+    /// decides about each pending sector, in the order of the writes. Sectors in the stage `SyncFailed` are always
+    /// lost, and take no outcome.
     pub(crate) fn crash(&mut self, outcomes: &mut CrashOutcomes) {
         let mut size = self.durable.len();
         if self.visible.len() > size {

@@ -24,8 +24,8 @@ pub(crate) enum WriteOutcome {
         /// The byte count that the write reports.
         reported: usize,
     },
-    /// The write fails with this error. If it has left bytes pending in the file, the next power cut decides whether
-    /// they stay.
+    /// The write fails with this error. It may have left bytes pending in the file. With direct I/O, the next power cut
+    /// decides whether they stay. With buffered I/O, the next power cut loses them.
     Failed(io::ErrorKind),
 }
 

@@ -335,7 +335,8 @@ impl Node {
     }
 
     /// Runs the node at the virtual time `now_ns`, until its shards have no work left for that time. Returns what the
-    /// shards have sent.
+    /// shards have sent. A machine that has paused in the middle of an entry may be left paused. Does nothing if the
+    /// process is down or suspended.
     ///
     /// # Errors
     /// Fails if the process ends by itself: it cannot boot, a shard stops, or a planned power failure occurs.

@@ -43,7 +43,8 @@ const LASTING_FAULTS: [LastingFault; 7] = [
 
 impl World {
     /// Repairs all faults, injects one lasting fault, and checks that the pending work completes and that every group
-    /// accepts a command. This happens for half of the seeds whose cluster can spare a node.
+    /// accepts a command. This happens for at most half of the seeds whose cluster can spare a node. It is skipped, for
+    /// example, if a node is damaged.
     ///
     /// # Errors
     /// Fails if a checker finds a violation, or if some work waits for the broken node.

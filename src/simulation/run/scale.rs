@@ -29,8 +29,8 @@ use std::fmt::Write;
 
 const MS: u64 = 1_000_000;
 const STEP_NS: u64 = 5 * MS;
-/// The checkers visit every replica of a node, which is slow. So they run only during one 10 ms tick in each period of
-/// this length.
+/// The checks after a node's turn visit every replica of the node, which is slow. So they run only during one 10 ms
+/// tick in each period of this length.
 const CHECK_NS: u64 = 500 * MS;
 const FOUNDERS: usize = 5;
 /// How long each phase may take.

@@ -57,7 +57,7 @@ pub struct Client {
     /// A counter from which the contents of commands are derived.
     next_number: u64,
     /// Whether the client starts no new work on its own, and only completes its pending requests. This is set at the
-    /// end of a run.
+    /// end of a run, and for a client that a script controls.
     pub is_finishing: bool,
     /// The virtual time until which the client's process is stopped. `drive` does nothing before then.
     pub paused_until_ns: u64,

@@ -45,7 +45,7 @@ impl Process {
     /// Sends a signal to the process, such as `libc::SIGTERM`.
     ///
     /// # Panics
-    /// Panics if there is no signal with this number.
+    /// Panics if there is no signal with this number, or if it is a real-time signal.
     #[track_caller]
     pub fn signal(&self, number: i32) {
         self.send(Signal::from_named_raw(number).expect("there is a signal of this number"));

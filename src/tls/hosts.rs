@@ -14,7 +14,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 pub enum HostVerdict {
     /// Serve the request.
     Serve,
-    /// Serve the request, and warn the operator. A `HostRule` returns this only for the first suspicious request.
+    /// Serve the request, and warn the operator. A `HostRule` returns this for the first suspicious request, and not
+    /// for later ones.
     Warn,
     /// Refuse the request.
     Refuse,

@@ -61,8 +61,8 @@ identity! {
     Incarnation
 }
 
-/// The permanent id of one replica. Messages for a different replica id are ignored, so a node that comes back with an
-/// empty disk cannot vote under its old identity.
+/// The permanent id of one replica. It includes the id of the data directory, so a node that comes back with an empty
+/// disk has different replica ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId {
     /// The id of the data directory that holds the replica.

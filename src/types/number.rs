@@ -91,7 +91,7 @@ number! {
 }
 
 impl Rules {
-    /// The first version, which a group uses until it is upgraded.
+    /// The first version. A cluster that was founded with it uses it until the cluster is upgraded.
     pub const FIRST: Self = Self::new(1);
     /// The first version in which the keys of a keyspace can be spread over its groups.
     pub const SLOTS: Self = Self::new(3);

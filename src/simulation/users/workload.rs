@@ -45,7 +45,8 @@ impl MachineKind {
 pub struct WorkloadOptions {
     /// How many clients there are.
     pub client_count: usize,
-    /// How many sessions a client has at a time.
+    /// How many sessions a client keeps open for its random actions. It gets one more for each group with a `Keeper`
+    /// machine.
     pub sessions_per_client: usize,
     /// The maximum number of unanswered commands in one session.
     pub in_flight_max: usize,

@@ -112,7 +112,7 @@ pub enum ScheduledAction {
     Start(NetworkSlot),
     /// Give this node's disk free space again.
     RestoreSpace(NetworkSlot),
-    /// End this node's memory shortage.
+    /// End this node's memory shortage or fragmentation.
     RestoreMemory(NetworkSlot),
     /// Cut the power of this node, and restart it after a random pause.
     PowerCut(NetworkSlot),

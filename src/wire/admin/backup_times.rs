@@ -28,7 +28,7 @@ impl SystemCommand for BackupFinished {
 }
 
 /// Asks any node for the [`LastBackup`] of each keyspace. The answer is empty if the cluster's version is older than
-/// `Rules::TRUST`.
+/// `Rules::TRUST`, or if the node cannot query its own replica of group 0 (the metadata group).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BackupTimesRequest {}

@@ -9,7 +9,7 @@ use margay_wire::client::QueryLevel;
 pub(crate) enum Level {
     /// Sees every operation that was completed before the read started.
     Linearizable,
-    /// Currently the same as `linearizable`.
+    /// Like `linearizable`, but a leader with a valid lease answers without asking its followers.
     Bounded,
     /// Sees all earlier commands of its own session.
     Sequential,

@@ -63,7 +63,7 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Fail
         && let Some(path) = typed.get_one::<PathBuf>("workload")
     {
         let options = read_workload(path)
-            .and_then(|text| options(&text))
+            .and_then(|text| parse_workload(&text))
             .map_err(|reason| {
                 Failure::new(Exit::Usage, "cannot use the workload")
                     .with("workload", path.display())
@@ -142,7 +142,7 @@ fn read_workload(path: &Path) -> Result<String, String> {
 
 /// Parses a workload file, and returns each key with the equivalent command-line argument. A key with a list of values
 /// is returned once per value.
-fn options(text: &str) -> Result<Vec<(String, String)>, String> {
+fn parse_workload(text: &str) -> Result<Vec<(String, String)>, String> {
     let table = text.parse::<Table>().map_err(|error| error.to_string())?;
     let mut options = Vec::new();
     for (key, value) in &table {
@@ -213,7 +213,7 @@ mod tests {
             ("fault = ['kill-leader']", "at="),
             ("\nrate = 5k", "line 2"),
         ] {
-            let told = options(text).expect_err(text);
+            let told = parse_workload(text).expect_err(text);
             assert!(told.contains(cause), "{told}");
         }
     }

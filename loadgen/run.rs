@@ -63,7 +63,7 @@ pub(crate) struct Testbed {
 pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let console = Console::new(options.output);
     let stop = StopFlag::on_signals()?;
-    let out = ReportDirectory::of(options.out.as_deref(), options.output)?;
+    let out = ReportDirectory::for_one_run(options.out.as_deref(), options.output)?;
     let mut testbed = prepare(options, console, &stop)?;
     let (report, ended) = testbed.measure(options, out.as_ref(), console, &stop)?;
     print_report(console, &report);
@@ -100,7 +100,7 @@ impl Testbed {
         console: Console,
         stop: &StopFlag,
     ) -> Result<(Report, Result<(), Failure>), Failure> {
-        let before = totals(&self.cluster, options)?;
+        let before = query_totals(&self.cluster, options)?;
         let (load, tally) = coordinator::drive(&mut self.cluster, options, console, stop)?;
         let newest = tally.as_ref().ok().and_then(|it| it.map.as_ref());
         if let Some(newest) = newest.filter(|_| self.cluster.processes().is_none()) {
@@ -139,7 +139,7 @@ fn verify(
     if cluster.directory().is_some() {
         await_catch_up(cluster, &tally.seen, stop)?;
     }
-    let after = totals(cluster, options)?;
+    let after = query_totals(cluster, options)?;
     check_final_state(cluster, &mut tally, (before, &after), stop).map(Some)
 }
 
@@ -223,7 +223,7 @@ fn elapsed_since(started_ns: u64) -> Duration {
 
 /// Queries the total of every group. Returns an empty map if checking is turned off, or if the state machine is not
 /// `bench`.
-fn totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u64>, Failure> {
+fn query_totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u64>, Failure> {
     let mut totals = BTreeMap::new();
     if !options.is_checked() || !options.target.is_bench() {
         return Ok(totals);

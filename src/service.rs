@@ -82,9 +82,9 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
     security
         .as_deref()
         .map_or(Ok(()), |it| start_tls_threads(it, &shards))?;
-    review_polling(&mut config, &shards);
+    disable_unfit_polling(&mut config, &shards);
     watch_memory(&config, &shards)?;
-    let (limits, reserved) = (resource_limits::process_limits(), config.http_descriptors());
+    let (limits, reserved) = (resource_limits::raise_limits(), config.http_descriptors());
     let shares = resource_limits::descriptor_shares_reserving(limits, shards.len(), reserved)?;
     // Open the HTTP port before the first disk write, so that it answers probes even if the disk hangs.
     let monitor = monitor(&config, security.as_deref(), &shards, shares.clients_max)?;
@@ -117,7 +117,7 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
             ..executor_config(&config, shards)
         },
         Some(&signals),
-        move |environment| plan.clone().make(&preparation, environment),
+        move |environment| plan.clone().create_shard(&preparation, environment),
     )?;
     tracing::info!(address = %executor.address(), "listening");
     let shards = executor.shards();
@@ -149,7 +149,7 @@ fn executor_config(config: &Config, shards: Vec<ShardPlacement>) -> ExecutorConf
 }
 
 /// Turns busy-polling off, with a warning, if it is configured but unsuitable for the shards' cores.
-fn review_polling(config: &mut Config, shards: &[ShardPlacement]) {
+fn disable_unfit_polling(config: &mut Config, shards: &[ShardPlacement]) {
     if config.poll_us > 0
         && let Some(reason) = HostCores::detect().reason_not_to_poll(shards)
     {
@@ -247,7 +247,7 @@ fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option
     let lock = lock.file().ok()?;
     let log_count = u32::try_from(shards.ids().count()).ok()?;
     let watch = DirectoryWatch::start(data, lock, log_count, give_up).ok()?;
-    let begin = watch.start_trigger();
+    let begin = watch.begin_callback();
     // `visit` fails if the mailbox is full, but the mailbox of a shard that has just been started is empty.
     let _ = shards.visit(ShardId::FIRST, Box::new(move |_| begin()));
     Some(watch)
@@ -256,7 +256,7 @@ fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option
 impl BootPlan {
     /// Creates a shard. Called on the shard's own thread, before its event loop runs. The blocking wait for shard 0
     /// therefore happens here, and not in the returned future.
-    fn make(
+    fn create_shard(
         self,
         preparation: &Preparation,
         environment: CoreEnvironment,
@@ -339,7 +339,7 @@ fn require_descriptors(
     if missing == 0 {
         return Ok(());
     }
-    let available = resource_limits::process_limits().descriptors;
+    let available = resource_limits::raise_limits().descriptors;
     Err(RuntimeError::TooFewDescriptors {
         available,
         // A shard uses only half of any additional descriptors for segments, so it needs two for each missing one.
@@ -362,7 +362,7 @@ const STOP_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 fn boot_failure(error: &BootError) -> RuntimeError {
     let code = match error {
         BootError::Storage(error) | BootError::Recovery(RecoveryError::Storage(error)) => {
-            match refused_file(error) {
+            match access_error(error) {
                 Some(refused) => return refused,
                 None => storage_code(error),
             }
@@ -400,7 +400,7 @@ fn storage_code(error: &StorageError) -> Code {
 
 /// Returns a directory error if `error` is caused by missing permissions or a read-only file system. These must not be
 /// reported as failures of the device.
-fn refused_file(error: &StorageError) -> Option<RuntimeError> {
+fn access_error(error: &StorageError) -> Option<RuntimeError> {
     let StorageError::Io { path, cause, .. } = error else {
         return None;
     };

@@ -166,7 +166,8 @@ fn check_group(
             }
         }
     }
-    Err(no_common_index(group, members.len(), &chains).with("wanted", format!("index {reached}")))
+    Err(no_common_index_failure(group, members.len(), &chains)
+        .with("wanted", format!("index {reached}")))
 }
 
 /// Returns the highest index for which every chain has a hash, provided that there are at least `wanted` chains. If two
@@ -213,7 +214,7 @@ fn divergence_failure(
     failure
 }
 
-fn no_common_index(group: GroupId, members: usize, chains: &[(NodeId, Chain)]) -> Failure {
+fn no_common_index_failure(group: GroupId, members: usize, chains: &[(NodeId, Chain)]) -> Failure {
     let title = "the check failed: replicas did not reach the same index";
     let mut failure = Failure::new(Exit::ConditionFalse, title)
         .with("group", group)

@@ -231,7 +231,7 @@ impl Checker {
     /// Checks a read of a session's command count. The count must be at least `completed`, the number of commands that
     /// were answered before the read was issued. It must not exceed `position.sequence`, the number of commands issued
     /// so far.
-    pub(crate) fn on_tally(&mut self, position: CommandPosition, count: u64, completed: u64) {
+    pub(crate) fn on_count_read(&mut self, position: CommandPosition, count: u64, completed: u64) {
         let issued = position.sequence.number();
         if self.first_violation.is_none() && !(completed..=issued).contains(&count) {
             let failure = violation_at("a read returned an impossible state", position)
@@ -244,7 +244,7 @@ impl Checker {
 
     /// Checks a linearizable read of a group's total. The result must not be older than `before`, the newest state that
     /// a client of this thread had seen when the read was issued.
-    pub(crate) fn on_total(
+    pub(crate) fn on_total_read(
         &mut self,
         position: CommandPosition,
         got: ObservedTotal,

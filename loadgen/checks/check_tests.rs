@@ -126,7 +126,7 @@ fn bytes_that_are_no_output_break_the_rule() {
 fn a_read_sees_what_was_completed_and_nothing_that_was_not_issued() {
     for (count, passes) in [(4, false), (5, true), (9, true), (10, false)] {
         let mut check = check();
-        check.on_tally(position(9, 30), count, 5);
+        check.on_count_read(position(9, 30), count, 5);
         assert_eq!(check.verdict().is_ok(), passes, "{count}");
     }
 }

@@ -249,7 +249,7 @@ impl GroupRepeater {
         match &mut self.link {
             Some(link) => {
                 if link.attach(&attach).is_err() {
-                    self.give_up(None, repeated);
+                    self.disconnect(None, repeated);
                 }
             }
             None => self.connect(repeated),
@@ -273,7 +273,7 @@ impl GroupRepeater {
             Some(Ok(true)) => {}
             Some(Ok(false)) | None => repeated.push(RepeatResult::GivenUp(position)),
             // Closing the connection gives up all unanswered repeats on it, including this one.
-            Some(Err(_)) => self.give_up(None, repeated),
+            Some(Err(_)) => self.disconnect(None, repeated),
         }
     }
 
@@ -304,7 +304,7 @@ impl GroupRepeater {
         self.link = Some(link);
         self.silent_polls = 0;
         if attached.is_err() {
-            self.give_up(None, repeated);
+            self.disconnect(None, repeated);
         }
     }
 
@@ -322,17 +322,17 @@ impl GroupRepeater {
         };
         match leadership {
             Ok(Leadership::Here) if self.silent_polls < SILENT_POLLS_MAX => {}
-            Ok(Leadership::Here) | Err(_) => self.give_up(None, repeated),
-            Ok(Leadership::Elsewhere(leader)) => self.give_up(leader, repeated),
+            Ok(Leadership::Here) | Err(_) => self.disconnect(None, repeated),
+            Ok(Leadership::Elsewhere(leader)) => self.disconnect(leader, repeated),
         }
     }
 
     /// Closes the connection, and reports its unanswered repeats as given up. The next connection goes to `leader`, if
     /// one is given.
-    fn give_up(&mut self, leader: Option<NodeId>, repeated: &mut Vec<RepeatResult>) {
+    fn disconnect(&mut self, leader: Option<NodeId>, repeated: &mut Vec<RepeatResult>) {
         self.members.leader = leader;
         if let Some(link) = self.link.take() {
-            repeated.extend(link.pending().map(RepeatResult::GivenUp));
+            repeated.extend(link.unanswered_commands().map(RepeatResult::GivenUp));
         }
     }
 }

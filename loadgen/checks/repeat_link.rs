@@ -53,7 +53,7 @@ pub(crate) struct RepeatLink {
     splitter: Splitter,
     attachments: BTreeMap<SessionId, Attachment>,
     in_flight: BTreeMap<u64, PendingRequest>,
-    request: u64,
+    last_request: u64,
     out: Vec<u8>,
     received: Vec<u8>,
 }
@@ -82,7 +82,7 @@ impl RepeatLink {
             splitter: Splitter::default(),
             attachments: BTreeMap::new(),
             in_flight: BTreeMap::new(),
-            request: 0,
+            last_request: 0,
             out: Vec::new(),
             received: vec![0; RECEIVE_BYTES],
         })
@@ -90,10 +90,10 @@ impl RepeatLink {
 
     /// Asks the node to attach a session to this connection, so that the session's commands can be sent on it.
     pub(crate) fn attach(&mut self, attach: &Attach) -> io::Result<()> {
-        self.request += 1;
+        self.last_request += 1;
         self.in_flight
-            .insert(self.request, PendingRequest::Attach(attach.session));
-        attach.write(&mut self.out, self.request);
+            .insert(self.last_request, PendingRequest::Attach(attach.session));
+        attach.write(&mut self.out, self.last_request);
         self.send()
     }
 
@@ -106,14 +106,14 @@ impl RepeatLink {
         let Some(attachment) = self.attachments.get(&position.session).copied() else {
             return Ok(false);
         };
-        self.request += 1;
+        self.last_request += 1;
         self.in_flight
-            .insert(self.request, PendingRequest::Command(position));
+            .insert(self.last_request, PendingRequest::Command(position));
         Command {
             attachment,
             payload,
         }
-        .write(&mut self.out, self.request);
+        .write(&mut self.out, self.last_request);
         self.send()?;
         Ok(true)
     }
@@ -124,11 +124,13 @@ impl RepeatLink {
     }
 
     /// Returns the commands that were sent and are not yet answered.
-    pub(crate) fn pending(&self) -> impl Iterator<Item = CommandPosition> + '_ {
-        self.in_flight.values().filter_map(|request| match request {
-            PendingRequest::Command(position) => Some(*position),
-            PendingRequest::Attach(_) => None,
-        })
+    pub(crate) fn unanswered_commands(&self) -> impl Iterator<Item = CommandPosition> + '_ {
+        self.in_flight
+            .values()
+            .filter_map(|last_request| match last_request {
+                PendingRequest::Command(position) => Some(*position),
+                PendingRequest::Attach(_) => None,
+            })
     }
 
     /// Writes the buffered bytes to the socket. A full socket counts as an error: so little is sent that a node which
@@ -152,7 +154,7 @@ impl RepeatLink {
         let bytes = self.received.get(..count).unwrap_or_default();
         for frame in self.splitter.split(bytes) {
             let frame = frame.map_err(io::Error::other)?;
-            let Some(request) = self.in_flight.remove(&frame.request) else {
+            let Some(last_request) = self.in_flight.remove(&frame.request) else {
                 continue;
             };
             let response = response(frame.body).map_err(io::Error::other)?;
@@ -161,7 +163,7 @@ impl RepeatLink {
             {
                 leadership = Leadership::Elsewhere(leader);
             }
-            match request {
+            match last_request {
                 PendingRequest::Attach(session) => {
                     if let Answer::Done(output) = response.answer {
                         let attached = attached(output).map_err(io::Error::other)?;

@@ -175,7 +175,7 @@ impl<'a> CallDriver<'a> {
     }
 
     /// Creates the watchers that the options ask for, and waits until the server has answered each request.
-    pub(super) fn watch(&mut self) -> Result<(), Failure> {
+    pub(super) fn create_watchers(&mut self) -> Result<(), Failure> {
         for watcher in 0..self.options.watchers() {
             self.answers.watchers.push(None);
             self.send(

@@ -55,7 +55,7 @@ impl Keys {
     }
 
     /// Returns the name of a key, and the size of its value in bytes.
-    fn of(&mut self, key: u32) -> (Vec<u8>, usize) {
+    fn name_and_size(&mut self, key: u32) -> (Vec<u8>, usize) {
         if let Some(names) = &mut self.names {
             return (names.of(key).to_vec(), self.filler.len());
         }
@@ -70,19 +70,19 @@ impl Keys {
 
     /// Returns the mean size of a key and its value together.
     pub(super) fn mean_bytes(&mut self) -> u64 {
-        let kinds = (0..).take(KINDS.len()).map(|it| self.of(it));
+        let kinds = (0..).take(KINDS.len()).map(|it| self.name_and_size(it));
         (kinds.map(|(key, bytes)| key.len() + bytes).sum::<usize>() / KINDS.len()) as u64
     }
 
     pub(super) fn get(&mut self, key: u32) -> RangeRequest {
         RangeRequest {
-            key: self.of(key).0,
+            key: self.name_and_size(key).0,
             range_end: Vec::new(),
         }
     }
 
     pub(super) fn put(&mut self, key: u32, began_ns: u64, lease: i64) -> PutRequest {
-        let (name, bytes) = self.of(key);
+        let (name, bytes) = self.name_and_size(key);
         let filler = &self.filler[VALUE_BYTES_MIN as usize..bytes];
         let value = [&key.to_le_bytes()[..], &began_ns.to_le_bytes(), filler].concat();
         PutRequest {

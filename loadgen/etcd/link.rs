@@ -163,14 +163,14 @@ impl Link {
     ) -> Result<bool, Failure> {
         let taken = match self.socket.read(buffer) {
             Ok(0) => Err("it has closed the connection".to_owned()),
-            Ok(count) => self.take(&buffer[..count], deliver),
+            Ok(count) => self.process_bytes(&buffer[..count], deliver),
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
             Err(error) => Err(error.to_string()),
         };
         taken.map(|()| true).map_err(|it| self.failure(it))
     }
 
-    fn take(
+    fn process_bytes(
         &mut self,
         mut bytes: &[u8],
         mut deliver: impl FnMut(Option<Call>, CallEvent<'_>),

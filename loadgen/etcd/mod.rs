@@ -60,11 +60,11 @@ pub(crate) fn execute(verb: &EtcdRun) -> Result<(), Failure> {
         sweep(verb, &mut sides[0], &ReportDirectory::for_several(path)?)
     } else {
         let out = match options.is_one_run() || (path.is_none() && verb.output == Output::Json) {
-            true => ReportDirectory::of(path, verb.output)?,
+            true => ReportDirectory::for_one_run(path, verb.output)?,
             false => Some(ReportDirectory::for_several(path)?),
         };
         let ended = run_rounds(options, &mut sides, out.as_ref(), console);
-        conclude(verb, &sides, out.as_ref(), ended)
+        print_results(verb, &sides, out.as_ref(), ended)
     };
     sides
         .iter()
@@ -107,7 +107,7 @@ fn run_rounds(
             // folder.
             let folder = if count > 1 { SIDES[1 - at] } else { "" };
             let path = out.map(|it| it.path().join(folder).join(format!("{round:03}")));
-            let directory = path.map(ReportDirectory::at).transpose()?;
+            let directory = path.map(ReportDirectory::create_at).transpose()?;
             let report = sides[at].measure(
                 options,
                 directory.as_ref(),
@@ -125,7 +125,7 @@ fn run_rounds(
 
 /// Prints the results that were measured, even if the run has failed. Fails if the run did, or if a measurement is
 /// invalid.
-fn conclude(
+fn print_results(
     verb: &EtcdRun,
     sides: &[Side<'_>],
     out: Option<&ReportDirectory>,

@@ -58,7 +58,7 @@ pub(super) type RoundResult = (LoadResult, Option<String>, Result<(), Failure>);
 
 impl<'a> Round<'a> {
     pub(super) fn begin(mut calls: CallDriver<'a>, console: Console) -> Result<Self, Failure> {
-        calls.watch()?;
+        calls.create_watchers()?;
         // Reduce the kernel's timer slack. If this fails, operations are sent up to 50 microseconds later.
         let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
         let options = calls.options;
@@ -69,8 +69,8 @@ impl<'a> Round<'a> {
         let pacer = options.rate.map(|rate| {
             let schedule = Schedule::new(rate, options.arrival(), time_ns, time_ns);
             let timeout_ns = options.patience.map_or(u64::MAX, nanoseconds);
-            let mut pacer = Pacer::new(schedule, 1).give_up_after(timeout_ns);
-            pacer.measure(start_ns, end_ns);
+            let mut pacer = Pacer::new(schedule, 1).with_timeout(timeout_ns);
+            pacer.set_measured_time(start_ns, end_ns);
             pacer
         });
         Ok(Self {
@@ -100,7 +100,7 @@ impl<'a> Round<'a> {
         let ended = self.run_until(self.end_ns);
         let elapsed_s = self.recorder.elapsed_s(self.time_ns);
         let (after, [busy, waiting]) = (UsageSample::of_host(), times.shares_of(elapsed_s));
-        self.recorder.close();
+        self.recorder.end_measured_time();
         let ended = ended.and_then(|()| self.await_answers());
         self.pacer.iter_mut().for_each(Pacer::give_up);
         self.count_unsent();
@@ -110,7 +110,7 @@ impl<'a> Round<'a> {
             errors: match self.kind {
                 Kind::Write => Errors {
                     writes: self.failed_count,
-                    reads: self.unseen_count(),
+                    reads: self.missing_events(),
                 },
                 Kind::Read => Errors {
                     writes: 0,
@@ -142,7 +142,7 @@ impl<'a> Round<'a> {
 
     fn await_answers(&mut self) -> Result<(), Failure> {
         self.issue()?;
-        while !self.calls.is_idle() || (self.unseen_count() > 0 && !self.calls.is_silent()) {
+        while !self.calls.is_idle() || (self.missing_events() > 0 && !self.calls.is_silent()) {
             self.turn(u64::MAX)?;
             self.issue()?;
         }
@@ -160,7 +160,7 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
-    fn unseen_count(&self) -> u64 {
+    fn missing_events(&self) -> u64 {
         (self.done_count * u64::from(self.calls.options.watchers())).saturating_sub(self.seen_count)
     }
 

@@ -97,7 +97,7 @@ impl<'a> Side<'a> {
             options.keys,
             self.name()
         ));
-        self.calls(options)?
+        self.connect_driver(options)?
             .run_all((0..options.keys).map(Job::Put))
     }
 
@@ -110,7 +110,8 @@ impl<'a> Side<'a> {
         round: Option<String>,
     ) -> Result<Report, Failure> {
         let console = self.console;
-        let (load, failure, ended) = Round::begin(self.calls(options)?, console)?.measure()?;
+        let (load, failure, ended) =
+            Round::begin(self.connect_driver(options)?, console)?.measure()?;
         if let Some(failure) = &failure {
             console.print_stage(&format!("failure  the first at {}: {failure}", self.name()));
         }
@@ -138,7 +139,7 @@ impl<'a> Side<'a> {
     pub(super) fn check(&mut self, options: &Etcd) -> Result<(), Failure> {
         if options.check {
             let written = self.ledger.written_keys();
-            self.calls(options)?
+            self.connect_driver(options)?
                 .run_all(written.into_iter().map(Job::ReadBack))?;
             let answers = count(*self.checked.insert(self.ledger.checked_count()));
             self.console.print_stage(&format!(
@@ -174,7 +175,7 @@ impl<'a> Side<'a> {
     }
 
     /// Opens new connections to the cluster, and returns the driver that sends calls on them.
-    fn calls<'b>(&'b mut self, options: &'b Etcd) -> Result<CallDriver<'b>, Failure> {
+    fn connect_driver<'b>(&'b mut self, options: &'b Etcd) -> Result<CallDriver<'b>, Failure> {
         CallDriver::connect(
             options,
             &self.route,

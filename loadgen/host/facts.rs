@@ -53,9 +53,9 @@ impl Host {
         Self {
             kernel: uname.release().to_string_lossy().into_owned(),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
-            cpu: value(&cpuinfo, "model name").unwrap_or_else(|| "unknown".to_owned()),
+            cpu: cpuinfo_value(&cpuinfo, "model name").unwrap_or_else(|| "unknown".to_owned()),
             disk: directory.map(Disk::containing),
-            is_virtual: value(&cpuinfo, "flags")
+            is_virtual: cpuinfo_value(&cpuinfo, "flags")
                 .is_some_and(|flags| flags.split(' ').any(|flag| flag == "hypervisor")),
         }
     }
@@ -122,7 +122,7 @@ fn queue_of(device: &str) -> Option<PathBuf> {
 }
 
 /// Returns the value of the first line of `cpuinfo` with the key `name`, unless that value is empty.
-fn value(cpuinfo: &str, name: &str) -> Option<String> {
+fn cpuinfo_value(cpuinfo: &str, name: &str) -> Option<String> {
     let found = cpuinfo.lines().find_map(|line| {
         let (key, value) = line.split_once(':')?;
         (key.trim() == name).then(|| value.trim().to_owned())
@@ -157,9 +157,15 @@ mod tests {
     #[test]
     fn a_processor_is_named_by_its_model() {
         let cpuinfo = "processor\t: 0\nmodel name\t: Fast 9000\nflags\t\t: fpu hypervisor\n";
-        assert_eq!(value(cpuinfo, "model name").as_deref(), Some("Fast 9000"));
-        assert_eq!(value(cpuinfo, "flags").as_deref(), Some("fpu hypervisor"));
-        assert_eq!(value("model name\t:\n", "model name"), None);
+        assert_eq!(
+            cpuinfo_value(cpuinfo, "model name").as_deref(),
+            Some("Fast 9000")
+        );
+        assert_eq!(
+            cpuinfo_value(cpuinfo, "flags").as_deref(),
+            Some("fpu hypervisor")
+        );
+        assert_eq!(cpuinfo_value("model name\t:\n", "model name"), None);
     }
 
     #[test]

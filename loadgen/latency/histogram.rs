@@ -198,7 +198,7 @@ impl Recorder {
 
     /// Marks the end of the measured time. Later answers still count towards the latencies, but not towards the run's
     /// throughput.
-    pub(crate) const fn close(&mut self) {
+    pub(crate) const fn end_measured_time(&mut self) {
         self.writes.in_time_count = Some(self.writes.done_count);
         self.reads.in_time_count = Some(self.reads.done_count);
     }
@@ -379,7 +379,7 @@ mod tests {
             recorder.record(Kind::Write, 1_000_000);
         }
         recorder.on_time(START_NS + SECOND_NS);
-        recorder.close();
+        recorder.end_measured_time();
         recorder.record(Kind::Write, 2_000_000);
         for _ in 0..9 {
             recorder.record_unanswered(Kind::Write, 4 * SECOND_NS);
@@ -444,7 +444,7 @@ mod tests {
             if step == 99 {
                 [&mut short, &mut long, &mut one]
                     .into_iter()
-                    .for_each(Recorder::close);
+                    .for_each(Recorder::end_measured_time);
             }
         }
         short.finish(1_050_000_000);
@@ -462,7 +462,7 @@ mod tests {
         let mut recorder = Recorder::new(0);
         (0..700).for_each(|_| recorder.count_warmup_answer(Kind::Write));
         recorder.on_time(SECOND_NS);
-        recorder.close();
+        recorder.end_measured_time();
         recorder.count_warmup_answer(Kind::Write);
         recorder.finish(SECOND_NS + 1);
         let both = recorder.merged(&recorder);

@@ -22,7 +22,7 @@ const LATE_NS: u64 = 1_000_000;
 
 /// The highest ratio of lateness to latency in a valid run. The lateness and the latency are each taken at their 99th
 /// percentile.
-pub(crate) const LATENESS_SHARE_MAX: f64 = 0.1;
+pub(crate) const LATENESS_RATIO_MAX: f64 = 0.1;
 
 /// The highest share of sends that may remain unsent in a valid run. With a higher share, the 99th percentile would
 /// describe only the sends that did leave.
@@ -132,7 +132,7 @@ impl Punctuality {
     /// `latencies_us_p99` has the 99th percentile of each kind of operation. Returns `false` if it is empty.
     pub(crate) fn is_valid_for(&self, latencies_us_p99: impl IntoIterator<Item = f64>) -> bool {
         let least = latencies_us_p99.into_iter().min_by(f64::total_cmp);
-        least.is_some_and(|latency| self.late_us_p99 <= latency * LATENESS_SHARE_MAX)
+        least.is_some_and(|latency| self.late_us_p99 <= latency * LATENESS_RATIO_MAX)
     }
 
     /// Returns whether few enough operations remained unsent: `unsent / (unsent + answered)` is at most

@@ -192,7 +192,7 @@ impl ClientStates {
 
     /// Declares that reads ask for the total of a group, outside any session, instead of for the session's own count.
     /// If `is_linearizable` is set, each such read is checked for staleness.
-    pub(crate) fn read_totals(&mut self, is_linearizable: bool) {
+    pub(crate) fn use_total_reads(&mut self, is_linearizable: bool) {
         self.reads_session = false;
         self.requires_newest = is_linearizable;
     }
@@ -277,7 +277,7 @@ impl ClientStates {
 
     /// Fails if a session could not be opened. If `is_checked` is set, also fails if an answer broke a rule of the
     /// check.
-    pub(crate) fn verdict(&self, is_checked: bool) -> Result<(), Failure> {
+    pub(crate) fn require_no_failure(&self, is_checked: bool) -> Result<(), Failure> {
         if let Some(refused) = &self.refused {
             return Err(refused.clone());
         }
@@ -358,7 +358,7 @@ impl ClientStates {
                 state.position(sequence, index),
                 keys.on_put(client, outcome),
             );
-            return self.on_key(Kind::Write, position, result, (issued_ns, now_ns));
+            return self.on_key_result(Kind::Write, position, result, (issued_ns, now_ns));
         }
         if let Some(queues) = &mut self.queues {
             // With queues, the chain only counts the commands. Its hash is not used.
@@ -403,7 +403,7 @@ impl ClientStates {
         if let Some(keys) = &mut self.keys {
             let position = state.position(SequenceNumber::new(state.issued), index);
             let result = keys.on_read(read.key_read, outcome);
-            return self.on_key(Kind::Read, position, result, (read.issued_ns, now_ns));
+            return self.on_key_result(Kind::Read, position, result, (read.issued_ns, now_ns));
         }
         let Outcome::Done(output) = outcome else {
             self.errors.reads += u64::from(self.is_measured(read.issued_ns));
@@ -413,12 +413,12 @@ impl ClientStates {
         let position = state.position(SequenceNumber::new(state.issued), index);
         if self.reads_session {
             let tally = Tally::decode(output).map_or(u64::MAX, |tally| tally.count.get());
-            self.check.on_tally(position, tally, read.completed);
+            self.check.on_count_read(position, tally, read.completed);
         } else {
             let total = GrandTotal::decode(output).map_or(0, |answer| answer.total.get());
             let seen = ObservedTotal { index, total };
             if self.requires_newest {
-                self.check.on_total(position, seen, read.seen);
+                self.check.on_total_read(position, seen, read.seen);
             }
             self.note_seen(position.group, seen);
         }
@@ -427,7 +427,7 @@ impl ClientStates {
 
     /// Handles the `result` of a put or read on `map` or `kv`: records the latency of a success, and otherwise counts
     /// an error. `times_ns` has the start and the end of the operation.
-    fn on_key(
+    fn on_key_result(
         &mut self,
         kind: Kind,
         position: CommandPosition,
@@ -459,7 +459,7 @@ impl ClientStates {
 
     /// Records every measured operation that is still unanswered at the end of the run, with the time that it has
     /// waited.
-    pub(crate) fn give_up(&mut self, now_ns: u64) {
+    pub(crate) fn record_unanswered(&mut self, now_ns: u64) {
         let Some(mut recorder) = self.recorder.take() else {
             return;
         };

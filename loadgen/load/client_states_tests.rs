@@ -19,7 +19,7 @@ fn a_read_outlives_the_session_of_its_client() {
     let session = client.key;
     let check = Checker::new(&[GROUP], 1);
     let mut states = ClientStates::new(vec![client], Workload::new(8, 1.0, 1), check);
-    states.read_totals(true);
+    states.use_total_reads(true);
     let question = Question {
         session: None,
         group: GROUP,

@@ -148,7 +148,7 @@ fn await_end(
     start_ns: u64,
 ) -> Result<(), Failure> {
     let now = || Duration::from_nanos(now_ns() - start_ns);
-    while !barrier.is_measured() || faults.due().is_some() {
+    while !barrier.have_all_measured() || faults.due().is_some() {
         barrier.check()?;
         let left = faults
             .due()

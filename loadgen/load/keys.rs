@@ -56,7 +56,7 @@ struct GroupKeys {
     first: u32,
     count: u32,
     /// The number of keys that the current phase has visited. Not used in `Phase::Load`.
-    taken: u32,
+    visited_count: u32,
     sampler: KeySampler,
 }
 
@@ -96,7 +96,7 @@ impl KeyLoad {
             GroupKeys {
                 first: first - count,
                 count,
-                taken: 0,
+                visited_count: 0,
                 sampler: KeySampler::new(target.skew(), count, mix(seed ^ u64::from(at))),
             }
         };
@@ -118,7 +118,9 @@ impl KeyLoad {
 
     pub(crate) fn begin(&mut self, phase: Phase) {
         (self.phase, self.counts) = (phase, (0, 0));
-        self.group_keys.iter_mut().for_each(|share| share.taken = 0);
+        self.group_keys
+            .iter_mut()
+            .for_each(|share| share.visited_count = 0);
     }
 
     pub(crate) const fn counts(&self) -> (u64, u64) {
@@ -138,12 +140,15 @@ impl KeyLoad {
         let share = &mut self.group_keys[self.clients[client].0];
         match self.phase == Phase::Load {
             true => Some(share.first + share.sampler.draw()),
-            false => (share.taken < share.count).then_some(share.first + share.taken),
+            false => {
+                (share.visited_count < share.count).then_some(share.first + share.visited_count)
+            }
         }
     }
 
     fn on_issued(&mut self, client: usize) {
-        self.group_keys[self.clients[client].0].taken += u32::from(self.phase != Phase::Load);
+        self.group_keys[self.clients[client].0].visited_count +=
+            u32::from(self.phase != Phase::Load);
     }
 
     /// Issues a put for a client. Returns `None` if the phase has no key left for the client, or if the session does

@@ -80,7 +80,7 @@ impl Worker<'_> {
         let elapsed_s = Duration::from_nanos(end_ns.saturating_sub(start_ns)).as_secs_f64();
         let [busy, waiting] = times_before.shares_of(elapsed_s);
         if let Some(recorder) = &mut self.states.recorder {
-            recorder.close();
+            recorder.end_measured_time();
         }
         self.is_issuing = false;
         let ended = ended.and_then(|_| self.await_answers());
@@ -89,7 +89,7 @@ impl Worker<'_> {
             pacer.give_up();
             self.states.count_unsent(pacer, now_ns);
         }
-        self.states.give_up(now_ns);
+        self.states.record_unanswered(now_ns);
         let recorder = self.states.recorder.take();
         let mut recorder = recorder.expect("it was put there above");
         recorder.finish(now_ns);

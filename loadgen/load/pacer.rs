@@ -122,13 +122,13 @@ impl Pacer {
     }
 
     /// Sets how long a send may wait in the queue before it is given up.
-    pub(crate) const fn give_up_after(mut self, timeout_ns: u64) -> Self {
+    pub(crate) const fn with_timeout(mut self, timeout_ns: u64) -> Self {
         self.timeout_ns = timeout_ns;
         self
     }
 
     /// Measures the lateness of the sends that are scheduled from `start_ns` on, and ends the schedule at `end_ns`.
-    pub(crate) const fn measure(&mut self, start_ns: u64, end_ns: u64) {
+    pub(crate) const fn set_measured_time(&mut self, start_ns: u64, end_ns: u64) {
         self.lateness.measure_from(start_ns);
         self.end_ns = end_ns;
     }

@@ -123,7 +123,7 @@ fn a_generator_that_was_away_is_late_with_all_that_became_due() {
 fn every_send_of_the_measured_span_is_issued_and_none_after_it() {
     let mut world = World::new(1, 10_000);
     world.turn(500 * MS, 500 * MS);
-    world.pacer.measure(500 * MS + 1, 2_500 * MS + 1);
+    world.pacer.set_measured_time(500 * MS + 1, 2_500 * MS + 1);
     let issued = world.turn(9_000 * MS, 9_000 * MS);
     assert_eq!(issued.len(), 2_000);
     assert_eq!(issued.last(), Some(&(0, 2_500)));
@@ -160,7 +160,7 @@ fn a_queue_that_is_full_is_an_error_and_drops_nothing() {
 #[test]
 fn what_waits_longer_than_the_patience_is_not_sent_and_counted() {
     let mut world = World::new(1, 1);
-    world.pacer = std::mem::replace(&mut world.pacer, empty()).give_up_after(10 * MS);
+    world.pacer = std::mem::replace(&mut world.pacer, empty()).with_timeout(10 * MS);
     assert_eq!(world.turn(0, 0), [(0, 0)]);
     assert!(world.turn(10 * MS, 10 * MS).is_empty());
     assert_eq!(world.pacer.waiting_count(), 10);
@@ -178,7 +178,7 @@ fn empty() -> Pacer {
 #[test]
 fn a_backlog_does_not_outlast_the_schedule_for_long() {
     let mut world = World::new(1, 1);
-    world.pacer.measure(0, 100 * MS);
+    world.pacer.set_measured_time(0, 100 * MS);
     let last_ns = 100 * MS + OVERTIME_NS;
     for (now_ns, waiting) in [(last_ns, 99), (last_ns + 1, 0)] {
         world.turn(now_ns, now_ns);

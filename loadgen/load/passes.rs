@@ -9,21 +9,21 @@ impl Worker<'_> {
     /// Gives each key a value, so that the state already has its full size when the load begins. A checked run on `kv`
     /// then reads how many puts each key has received so far.
     pub(crate) fn fill_keys(&mut self) -> Result<(), Failure> {
-        self.pass(Phase::Fill)?;
+        self.run_pass(Phase::Fill)?;
         if self.options.is_checked() && self.options.target.is_kv() {
-            self.pass(Phase::Count)?;
+            self.run_pass(Phase::Count)?;
         }
         Ok(())
     }
 
     pub(crate) fn verify_keys(&mut self) -> Result<(), Failure> {
         match self.options.is_checked() {
-            true => self.pass(Phase::Verify),
+            true => self.run_pass(Phase::Verify),
             false => Ok(()),
         }
     }
 
-    fn pass(&mut self, phase: Phase) -> Result<(), Failure> {
+    fn run_pass(&mut self, phase: Phase) -> Result<(), Failure> {
         let Some(keys) = &mut self.states.keys else {
             return Ok(());
         };

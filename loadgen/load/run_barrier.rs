@@ -59,7 +59,7 @@ impl RunBarrier {
     }
 
     /// Returns whether all workers have finished measuring.
-    pub(crate) fn is_measured(&self) -> bool {
+    pub(crate) fn have_all_measured(&self) -> bool {
         self.measuring_count.load(Ordering::Acquire) == 0
     }
 

@@ -187,7 +187,7 @@ impl<'a> Worker<'a> {
         if options.readers() != Readers::Leader {
             let level = options.level().query_level();
             let is_linearizable = level >= QueryLevel::BoundedLinearizable;
-            worker.states.read_totals(is_linearizable);
+            worker.states.use_total_reads(is_linearizable);
         }
         if options.target.is_queue() {
             worker.states.queues = Some(QueueLoad::new(options, &assignment.groups, seed));
@@ -243,8 +243,8 @@ impl<'a> Worker<'a> {
             let first_ns = begin_ns + gap_ns * u64::from(self.thread);
             let schedule = Schedule::new(rate, arrival, first_ns, mix(self.seed));
             let timeout_ns = self.options.patience.map_or(u64::MAX, nanoseconds);
-            let mut pacer = Pacer::new(schedule, clients).give_up_after(timeout_ns);
-            pacer.measure(start_ns, start_ns + nanoseconds(self.options.duration));
+            let mut pacer = Pacer::new(schedule, clients).with_timeout(timeout_ns);
+            pacer.set_measured_time(start_ns, start_ns + nanoseconds(self.options.duration));
             self.pacer = Some(pacer);
             self.states.measured_from_ns = start_ns;
         }
@@ -367,7 +367,7 @@ impl<'a> Worker<'a> {
         self.on_sessions();
         self.end_seconds(now_ns);
         self.barrier.check()?;
-        self.states.verdict(self.options.is_checked())?;
+        self.states.require_no_failure(self.options.is_checked())?;
         Ok(now_ns)
     }
 

@@ -26,7 +26,7 @@ impl ReportDirectory {
     ///
     /// Called before the run, so that no time is spent on a result that cannot be saved. An older report in the
     /// directory is removed, because it could be mistaken for the new result if the run fails.
-    pub(crate) fn of(out: Option<&Path>, output: Output) -> Result<Option<Self>, Failure> {
+    pub(crate) fn for_one_run(out: Option<&Path>, output: Output) -> Result<Option<Self>, Failure> {
         let directory = match (out, output) {
             (Some(directory), _) => directory.to_owned(),
             (None, Output::Json) => return Ok(None),
@@ -39,7 +39,7 @@ impl ReportDirectory {
             let path = directory.display();
             Console::new(output).print_stage(&format!("note    the report in {path}/ is replaced"));
         }
-        let directory = Self::at(directory)?;
+        let directory = Self::create_at(directory)?;
         for name in ["run.json", "write.hlog", "read.hlog"] {
             directory.remove(name)?;
         }
@@ -62,11 +62,11 @@ impl ReportDirectory {
                     .remedy("name a new one, so that older runs are not mixed with these"),
             );
         }
-        Self::at(path.to_owned())
+        Self::create_at(path.to_owned())
     }
 
     /// Creates the directory at `path`, unless it exists.
-    pub(crate) fn at(path: PathBuf) -> Result<Self, Failure> {
+    pub(crate) fn create_at(path: PathBuf) -> Result<Self, Failure> {
         fs::create_dir_all(&path)
             .map_err(|error| Failure::of_path("make a directory", &path, &error))?;
         Ok(Self(path))
@@ -110,7 +110,7 @@ impl ReportDirectory {
         ];
         for (name, operation, kind) in kinds {
             if operation.is_some() {
-                self.file(name, |out| recorder.log(kind).write(started, out))?;
+                self.write_with(name, |out| recorder.log(kind).write(started, out))?;
             } else {
                 self.remove(name)?;
             }
@@ -120,7 +120,7 @@ impl ReportDirectory {
 
     /// Writes `text` and a newline to the file `name` in this directory.
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
-        self.file(name, |out| writeln!(out, "{text}"))
+        self.write_with(name, |out| writeln!(out, "{text}"))
     }
 
     /// Removes the named subdirectories, and then this directory if it is empty. `OUT_DEFAULT` is removed too if that
@@ -146,7 +146,7 @@ impl ReportDirectory {
     }
 
     /// Creates the file `name` in this directory, and lets `fill` write its content.
-    fn file(
+    fn write_with(
         &self,
         name: &str,
         fill: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
@@ -220,7 +220,7 @@ mod tests {
         for path in [&report, &other] {
             fs::write(path, "old").expect("it can be written");
         }
-        ReportDirectory::of(Some(parent.path()), Output::Table).expect("it is there");
+        ReportDirectory::for_one_run(Some(parent.path()), Output::Table).expect("it is there");
         assert!(!report.exists() && other.exists());
     }
 

@@ -80,7 +80,7 @@ impl SavedRun {
     ///
     /// `runs` are the runs that were found in `top`. The search covers the subdirectories of `top`, and the siblings of
     /// each run below `top`. It returns the first that is not hidden and contains none of `runs`.
-    pub(crate) fn missing_beside(runs: &[Self], top: &Path) -> Option<PathBuf> {
+    pub(crate) fn find_failed_run(runs: &[Self], top: &Path) -> Option<PathBuf> {
         let parents = runs.iter().filter(|run| run.directory != top);
         let parents = parents
             .filter_map(|run| run.directory.parent())

@@ -5,7 +5,7 @@
 //! generator's own processor usage, stalls and lateness.
 
 use crate::failure::{Exit, Failure};
-use crate::latency::lateness::LATENESS_SHARE_MAX;
+use crate::latency::lateness::LATENESS_RATIO_MAX;
 use crate::plan::condition::Condition;
 use crate::reports::report::{BUSY_MAX, ETCD, Operations, Report, Verdict};
 use crate::reports::report_text::{count, percent, time, value};
@@ -155,7 +155,7 @@ fn generator_limits(report: &Report) -> Vec<String> {
     }
     let mut latencies = report.operations.kinds().filter_map(|it| it.latency_us);
     if let Some(sends) = report.generator
-        && latencies.any(|it| sends.late_us_p99 > it.p99 * LATENESS_SHARE_MAX)
+        && latencies.any(|it| sends.late_us_p99 > it.p99 * LATENESS_RATIO_MAX)
     {
         limits.push(format!(
             "the generator was late by {} (p99)",

@@ -141,7 +141,7 @@ impl Cluster {
     /// is the latest map that the load's clients have seen.
     pub(crate) fn refresh_map(&mut self, newest: &Map) {
         if newest.version > self.map.version {
-            self.take_map(newest.clone());
+            self.adopt_map(newest.clone());
         }
         let members = self.addresses.values();
         let former = self.endpoints.iter();
@@ -150,12 +150,12 @@ impl Cluster {
         let read = fetch_map(&self.endpoints).ok();
         let is_newer = |it: &Map| it.cluster == self.map.cluster && it.version > self.map.version;
         if let Some(map) = read.filter(is_newer) {
-            self.take_map(map);
+            self.adopt_map(map);
         }
     }
 
     /// Adopts `map`, and finds the address at which the generator can reach each of its nodes.
-    fn take_map(&mut self, map: Map) {
+    fn adopt_map(&mut self, map: Map) {
         self.addresses = operator::locate(
             &self.endpoints,
             &map.nodes,
@@ -261,7 +261,9 @@ impl Cluster {
             .flat_map(driver)
             .map(|it| it.to_string())
             .collect();
-        let reported_settings = self.tuning(REQUEST_TIMEOUT).flat_map(|(_, it)| it.settings);
+        let reported_settings = self
+            .fetch_tuning(REQUEST_TIMEOUT)
+            .flat_map(|(_, it)| it.settings);
         let mut settings = BTreeMap::<_, String>::new();
         for (key, value) in BTreeSet::from_iter(reported_settings) {
             settings
@@ -287,12 +289,12 @@ impl Cluster {
     /// Returns, for each node that reports it, the cumulative time that sampled commands have spent in each stage of a
     /// write.
     pub(crate) fn command_times(&self) -> BTreeMap<NodeId, CommandTimes> {
-        self.tuning(QUICK_REQUEST_TIMEOUT)
+        self.fetch_tuning(QUICK_REQUEST_TIMEOUT)
             .map(|(node, it)| (node, it.times))
             .collect()
     }
 
-    fn tuning(&self, time: Duration) -> impl Iterator<Item = (NodeId, TuningReport)> {
+    fn fetch_tuning(&self, time: Duration) -> impl Iterator<Item = (NodeId, TuningReport)> {
         self.addresses.iter().filter_map(move |(node, address)| {
             let reported = operator::ask(address, &TuningRequest::default(), Deadline::after(time));
             Some((*node, reported.ok()?))
@@ -303,7 +305,7 @@ impl Cluster {
         let mut missing: BTreeSet<GroupId> = BTreeSet::new();
         for _ in 0..POLLS_MAX {
             self.check_alive()?;
-            self.take_map(fetch_map(&self.endpoints)?);
+            self.adopt_map(fetch_map(&self.endpoints)?);
             missing.extend(&self.groups);
             for (group, _) in self.leaders() {
                 missing.remove(&group);
@@ -457,9 +459,9 @@ fn fetch_map(endpoints: &[String]) -> Result<Map, Failure> {
 
 /// Fetches all pages of a node's status. Returns `None` if the node does not answer.
 fn status_of(address: &str) -> Option<Status> {
-    let mut status = page(address, GroupId::SYSTEM).ok()?;
+    let mut status = fetch_status_page(address, GroupId::SYSTEM).ok()?;
     while let Some(from_group) = status.more_from {
-        let next = page(address, from_group).ok()?;
+        let next = fetch_status_page(address, from_group).ok()?;
         status.groups.extend(next.groups);
         // Without this check, a node that always sends the same page would cause an endless loop.
         status.more_from = next.more_from.filter(|more| *more > from_group);
@@ -467,7 +469,7 @@ fn status_of(address: &str) -> Option<Status> {
     Some(status)
 }
 
-fn page(address: &str, from_group: GroupId) -> Result<Status, OperatorError> {
+fn fetch_status_page(address: &str, from_group: GroupId) -> Result<Status, OperatorError> {
     let request = StatusRequest {
         from_group,
         groups_max: PAGE_GROUPS,

@@ -103,7 +103,7 @@ impl Processes {
             _owner: owner,
         };
         if !nodes.arguments().is_empty() {
-            let checked = processes.check(&["config"])?;
+            let checked = processes.run_check(&["config"])?;
             if !checked.status.success() {
                 let printed = [checked.stdout, checked.stderr].concat();
                 return Err(
@@ -117,7 +117,7 @@ impl Processes {
     }
 
     /// Runs `margay check` with the settings of the nodes, on their temporary directory.
-    pub(crate) fn check(&self, arguments: &[&str]) -> Result<Output, Failure> {
+    pub(crate) fn run_check(&self, arguments: &[&str]) -> Result<Output, Failure> {
         let mut command = server_command(&self.program, &self.variables);
         command.arg("check").args(arguments).args(&self.settings);
         let output = command.arg("--data").arg(self.directory()).output();
@@ -298,12 +298,12 @@ impl Processes {
 
     /// Returns the total processor time that the nodes have used so far.
     pub(crate) fn cpu_time(&self) -> Option<Duration> {
-        self.ids().map(|id| usage::cpu_time(&id)).sum()
+        self.pids().map(|id| usage::cpu_time(&id)).sum()
     }
 
     /// Returns the peak resident memory of any node, in bytes.
     pub(crate) fn resident_bytes_max(&self) -> Option<u64> {
-        self.ids()
+        self.pids()
             .filter_map(|id| usage::resident_bytes_max(&id))
             .max()
     }
@@ -311,10 +311,10 @@ impl Processes {
     /// Returns how many bytes the processes of the nodes have written to disk so far. A node that `kill_node` has
     /// stopped is left out. Returns `None` if the number cannot be read for one of the processes.
     pub(crate) fn written_bytes(&self) -> Option<u64> {
-        self.ids().map(|id| usage::written_bytes(&id)).sum()
+        self.pids().map(|id| usage::written_bytes(&id)).sum()
     }
 
-    fn ids(&self) -> impl Iterator<Item = String> + '_ {
+    fn pids(&self) -> impl Iterator<Item = String> + '_ {
         self.started().map(|process| process.id().to_string())
     }
 
@@ -431,7 +431,7 @@ mod tests {
     fn nothing_is_left_when_the_run_ends() {
         let processes = processes("echo ready; exec cat /dev/zero > /dev/null");
         let directory = processes.directory().to_owned();
-        let id = processes.ids().next().expect("one runs");
+        let id = processes.pids().next().expect("one runs");
         assert_eq!(processes.check_alive(), Ok(()));
         assert!(processes.cpu_time().is_some());
         drop(processes);

@@ -112,7 +112,7 @@ pub(crate) fn table(options: &Compare) -> Option<String> {
 
 fn read_side(directory: &Path) -> Result<Vec<SavedRun>, Failure> {
     let runs = SavedRun::all_in(directory)?;
-    if let Some(failed) = SavedRun::missing_beside(&runs, directory) {
+    if let Some(failed) = SavedRun::find_failed_run(&runs, directory) {
         return Err(Failure::new(Exit::Invalid, "a run has left no report")
             .with("run", failed.display())
             .remedy("repeat it; if it is not a run, move that directory away"));
@@ -342,7 +342,8 @@ mod tests {
             report.round = Some(round.to_string());
             scale(&mut report, f64::from(round));
             for read_side in [&base, &new] {
-                let directory = ReportDirectory::at(read_side.join(round.to_string())).unwrap();
+                let directory =
+                    ReportDirectory::create_at(read_side.join(round.to_string())).unwrap();
                 directory.write("run.json", &report.json()).unwrap();
                 change(&mut report);
             }

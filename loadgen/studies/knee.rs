@@ -6,7 +6,7 @@
 
 /// The search ends when the gap is at most 1/20 (5 %) of the highest rate that held. More precision is pointless,
 /// because runs vary by more than that.
-const GAP_PARTS: u64 = 20;
+const GAP_DIVISOR: u64 = 20;
 
 /// The state of the search. All rates are in operations per second.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl KneeSearch {
             (None, Some(_)) => None,
             (Some(held), None) => (held < self.last).then(|| self.last.min(held * 2)),
             (Some(held), Some(failed)) => {
-                (failed - held > (held / GAP_PARTS).max(1)).then(|| held.midpoint(failed))
+                (failed - held > (held / GAP_DIVISOR).max(1)).then(|| held.midpoint(failed))
             }
         }
     }

@@ -71,14 +71,14 @@ pub(crate) fn write(
         parts.extend(section.paragraphs());
         for picture in section.pictures()? {
             if let Some(svg) = picture.svg() {
-                let name = format!("{stem}-{number}-{}.svg", picture.axis.name());
-                parts.push(format!("![{}]({})", picture.axis.title(), link(&name)));
+                let name = format!("{stem}-{number}-{}.svg", picture.kind.name());
+                parts.push(format!("![{}]({})", picture.kind.title(), link(&name)));
                 files.push((name, svg));
             }
         }
     }
     files.push((format!("{stem}.md"), parts.join("\n\n")));
-    let out = ReportDirectory::at(parent.to_owned())?;
+    let out = ReportDirectory::create_at(parent.to_owned())?;
     for (name, text) in &files {
         out.write(name, text)?;
     }
@@ -114,7 +114,7 @@ impl<'a> Section<'a> {
         parts.extend(self.comparison());
         parts.push(self.table());
         parts.extend(self.write_times());
-        if self.runs.iter().any(|run| !self.is_counted(run)) {
+        if self.runs.iter().any(|run| !self.is_drawn_valid(run)) {
             parts.push("In the pictures, invalid runs are dashed or crossed out.".to_owned());
         }
         let (drawn_runs, all) = (self.drawn_runs().len(), self.runs.len());
@@ -190,7 +190,7 @@ impl<'a> Section<'a> {
 
     /// Returns whether a run is drawn as valid. An invalid run of a sweep is drawn as valid if its rate held, because a
     /// late generator can only make the latencies worse.
-    fn is_counted(&self, run: &SavedRun) -> bool {
+    fn is_drawn_valid(&self, run: &SavedRun) -> bool {
         run.is_valid() || self.sweep.iter().any(|it| it.has_held(&self.name(run)))
     }
 
@@ -283,7 +283,7 @@ impl<'a> Section<'a> {
             .map(line)
             .collect();
         let marks = Vec::from_iter(knee.map(|rate| (rate as f64, "knee".to_owned())));
-        let invalid = self.runs.iter().filter(|run| !self.is_counted(run));
+        let invalid = self.runs.iter().filter(|run| !self.is_drawn_valid(run));
         Picture {
             crosses: invalid
                 .flat_map(|run| metrics.map(|it| point(run, it)))
@@ -299,7 +299,7 @@ impl<'a> Section<'a> {
             for (kind, latencies) in run.latencies()? {
                 lines.push(Line {
                     name: format!("{name} {kind}"),
-                    is_valid: self.is_counted(run),
+                    is_valid: self.is_drawn_valid(run),
                     points: curve(&latencies),
                 });
             }
@@ -315,7 +315,7 @@ impl<'a> Section<'a> {
             for stretch in run.per_second.split(|it| height(it).is_none()) {
                 lines.push(Line {
                     name: name.clone(),
-                    is_valid: self.is_counted(run),
+                    is_valid: self.is_drawn_valid(run),
                     points: stretch.iter().filter_map(point).collect(),
                 });
             }

@@ -57,7 +57,7 @@ pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
             let run = &runs[side];
             let mut testbed = prepare(run, console.without_stages(), &stop).map_err(named)?;
             testbed.round = Some(format!("{started_us}-{round}"));
-            let directory = ReportDirectory::at(sides[side].join(format!("{round:03}")))?;
+            let directory = ReportDirectory::create_at(sides[side].join(format!("{round:03}")))?;
             let (report, ended) = testbed
                 .measure(run, Some(&directory), console, &stop)
                 .map_err(named)?;

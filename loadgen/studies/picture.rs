@@ -41,7 +41,7 @@ pub(crate) const NAMES_MAX: usize = COLOURS.len();
 /// One line chart.
 #[derive(Debug)]
 pub(crate) struct Picture {
-    pub(crate) axis: ChartKind,
+    pub(crate) kind: ChartKind,
     pub(crate) lines: Vec<Line>,
     /// Positions on the x-axis that get a vertical line, each with a label.
     pub(crate) marks: Vec<(f64, String)>,
@@ -75,9 +75,9 @@ pub(crate) struct Line {
 }
 
 impl Picture {
-    pub(crate) const fn new(axis: ChartKind, lines: Vec<Line>, marks: Vec<(f64, String)>) -> Self {
+    pub(crate) const fn new(kind: ChartKind, lines: Vec<Line>, marks: Vec<(f64, String)>) -> Self {
         Self {
-            axis,
+            kind,
             lines,
             marks,
             limits: Vec::new(),
@@ -111,7 +111,7 @@ impl Picture {
         let (above, legend) = area.split_vertically(HEIGHT);
         let limits = self.limits.iter().map(|it| it.0.max(1.0));
         let heights = || self.points().map(|it| it.1).chain(limits.clone());
-        if self.axis == ChartKind::Throughput {
+        if self.kind == ChartKind::Throughput {
             let high = heights().fold(1.0, f64::max) * 1.1;
             self.draw_chart(&above, names, 0.0..high, 0.0..high)?;
         } else {
@@ -157,7 +157,7 @@ impl Picture {
             .fold(1.0, f64::max)
             .ceil();
         let mut chart = ChartBuilder::on(area)
-            .caption(self.axis.title(), (FONT.0, 22))
+            .caption(self.kind.title(), (FONT.0, 22))
             .margin(12)
             .margin_right(45)
             .x_label_area_size(45)
@@ -169,9 +169,9 @@ impl Picture {
             .x_max_light_lines(0)
             .y_labels(8)
             .light_line_style(BLACK.mix(0.06))
-            .x_label_formatter(&|position| self.axis.label(*position))
-            .y_label_formatter(&|height| self.axis.height_label(*height))
-            .x_desc(self.axis.unit())
+            .x_label_formatter(&|position| self.kind.label(*position))
+            .y_label_formatter(&|height| self.kind.height_label(*height))
+            .x_desc(self.kind.unit())
             .label_style(FONT)
             .draw()?;
         for (name, colour) in names.iter().zip(colours()) {
@@ -187,7 +187,7 @@ impl Picture {
                     ))?,
                 };
                 dot.filled = line.is_valid;
-                if self.axis != ChartKind::Nines {
+                if self.kind != ChartKind::Nines {
                     chart.draw_series(line.clamped_points().map(|it| Circle::new(it, 3, dot)))?;
                 }
             }
@@ -304,12 +304,12 @@ impl ChartKind {
     fn height_label(self, height: f64) -> String {
         match self == Self::Throughput {
             true => count(rounded(height)),
-            false => round_time(height),
+            false => time_label(height),
         }
     }
 }
 
-fn round_time(us: f64) -> String {
+fn time_label(us: f64) -> String {
     match rounded(us) {
         ..1_000 => format!("{us:.0} us"),
         1_000..1_000_000 => format!("{:.0} ms", us / 1e3),
@@ -321,13 +321,13 @@ fn round_time(us: f64) -> String {
 mod tests {
     use super::*;
 
-    fn svg(axis: ChartKind, points: &[(f64, f64)]) -> Option<String> {
+    fn svg(kind: ChartKind, points: &[(f64, f64)]) -> Option<String> {
         let lines = vec![Line {
             name: "a<b".to_owned(),
             is_valid: true,
             points: points.to_vec(),
         }];
-        Picture::new(axis, lines, vec![(1.0, "knee".to_owned())]).svg()
+        Picture::new(kind, lines, vec![(1.0, "knee".to_owned())]).svg()
     }
 
     #[test]

@@ -101,7 +101,7 @@ pub(crate) fn run_steps(
     ));
     let searched = search(options, first, |rate| {
         let name = format!("{:02}-{rate}", summary.steps.len() + 1);
-        let directory = ReportDirectory::at(out.path().join(&name))?;
+        let directory = ReportDirectory::create_at(out.path().join(&name))?;
         let report = measure(Rate::new(rate), &directory)?;
         let step = Step::new(name, &report, &options.slo);
         summary.driver.clone_from(&report.driver);

@@ -150,7 +150,7 @@ impl<'a> Advice<'a> {
                 Outcome::Unfinished => "a run did not finish",
                 Outcome::NoTime => "undecided, for lack of --time",
             };
-            let change = change(&tried.rounds, self.goal).map(|it| format!("; {it}"));
+            let change = change_text(&tried.rounds, self.goal).map(|it| format!("; {it}"));
             format!(
                 "tried    {}: {outcome}{}",
                 settings_text(&tried.candidate),
@@ -158,7 +158,7 @@ impl<'a> Advice<'a> {
             )
         };
         let mut lines = Vec::from_iter(self.result.tried.iter().map(line));
-        lines.extend(self.proof().map(|it| format!("again    {it}")));
+        lines.extend(self.confirmation_text().map(|it| format!("again    {it}")));
         lines.extend(self.notes().iter().map(|it| format!("note     {it}")));
         let is_open = self
             .result
@@ -183,12 +183,12 @@ impl<'a> Advice<'a> {
     }
 
     /// Describes the result of the confirmation, or returns `None` if it has no ratio for the goal.
-    fn proof(&self) -> Option<String> {
+    fn confirmation_text(&self) -> Option<String> {
         let rounds = &self.result.confirmation;
         let (ratio, count) = (rounds.ratio(self.goal)?, rounds.side(0).count());
         Some(format!(
             "{} in {count} new rounds: ratio {:.2}, 95 % interval {:.2} .. {:.2}",
-            change(rounds, self.goal)?,
+            change_text(rounds, self.goal)?,
             ratio.ratio,
             ratio.low,
             ratio.high
@@ -252,7 +252,10 @@ impl<'a> Advice<'a> {
             "# Found by `loadgen tune` on one node. Each gain is on top of earlier ones."
                 .to_owned(),
         ];
-        lines.extend(self.proof().map(|it| format!("# Together: {it}")));
+        lines.extend(
+            self.confirmation_text()
+                .map(|it| format!("# Together: {it}")),
+        );
         lines.extend(self.notes().iter().map(|it| format!("# Note: {it}")));
         lines.push(format!("extends = {}\n\n[node]", toml::Value::from(parent)));
         let given = nodes
@@ -263,7 +266,7 @@ impl<'a> Advice<'a> {
             .recommended()
             .into_iter()
             .map(|(key, (value, rounds))| {
-                let gain = change(rounds, self.goal).unwrap_or_default();
+                let gain = change_text(rounds, self.goal).unwrap_or_default();
                 (
                     key,
                     (
@@ -306,7 +309,7 @@ impl<'a> Advice<'a> {
     }
 }
 
-fn change(rounds: &Rounds, of: Figure) -> Option<String> {
+fn change_text(rounds: &Rounds, of: Figure) -> Option<String> {
     let ratio = rounds.ratio(of)?;
     Some(format!(
         "{} {} -> {}",
@@ -328,7 +331,7 @@ fn costs(rounds: &Rounds, known: Option<&str>) -> String {
             .is_some_and(|it| of.gain(it.ratio) < UNCHANGED_MIN)
     });
     let costs = worse
-        .filter_map(|of| change(rounds, of))
+        .filter_map(|of| change_text(rounds, of))
         .chain(known.map(str::to_owned));
     costs
         .reduce(|all, next| format!("{all}, {next}"))

@@ -66,7 +66,7 @@ impl Site {
     }
 
     pub(super) fn require_accepted(&self, settings: &[Setting]) -> Result<(), Failure> {
-        self.processes(settings).map(drop)
+        self.prepare_processes(settings).map(drop)
     }
 
     pub(super) const fn is_pinned(&self) -> bool {
@@ -93,9 +93,9 @@ impl Site {
 
     /// Measures the disk with `margay check disk`, and returns its writes per second and bytes per second.
     pub(super) fn measure_disk(&self) -> Result<(u64, u64), Failure> {
-        let output = self
-            .processes(&[])?
-            .check(&["disk", "--measure", "-o", "json"])?;
+        let output =
+            self.prepare_processes(&[])?
+                .run_check(&["disk", "--measure", "-o", "json"])?;
         // The exit code is ignored, because it reflects the command's other checks and not the measurement.
         let reported: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let [iops, bandwidth] =
@@ -107,7 +107,7 @@ impl Site {
         })
     }
 
-    fn processes(&self, settings: &[Setting]) -> Result<Processes, Failure> {
+    fn prepare_processes(&self, settings: &[Setting]) -> Result<Processes, Failure> {
         Processes::prepare(
             0,
             self.run.server.as_deref(),

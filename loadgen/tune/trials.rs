@@ -44,10 +44,10 @@ pub(super) struct Trials<'a> {
     stop: &'a StopFlag,
     console: Console,
     /// The time that each run may spend on warm-up and measurement together.
-    load: Duration,
+    load_duration: Duration,
     /// For each run so far, the time that it took in addition to its warm-up and measurement.
     overheads: Vec<Duration>,
-    kept: Option<ReusableNode>,
+    reusable_node: Option<ReusableNode>,
 }
 
 /// The node of the previous run, kept for reuse.
@@ -56,7 +56,7 @@ struct ReusableNode {
     /// The settings that may have affected the node's data directory.
     made_with: Vec<Setting>,
     /// How long it took to create the node.
-    made_in: Duration,
+    creation_time: Duration,
 }
 
 impl<'a> Trials<'a> {
@@ -67,9 +67,9 @@ impl<'a> Trials<'a> {
             out,
             stop,
             console,
-            load: LOAD_MIN,
+            load_duration: LOAD_MIN,
             overheads: Vec::new(),
-            kept: None,
+            reusable_node: None,
         }
     }
 
@@ -99,7 +99,7 @@ impl<'a> Trials<'a> {
             .stop
             .time_left()
             .div_f64(2.0 * (rounds_for(candidates) + 1) as f64);
-        self.load = share.saturating_sub(self.overhead()).max(LOAD_MIN);
+        self.load_duration = share.saturating_sub(self.overhead()).max(LOAD_MIN);
         let run_s = self.run_time().as_secs_f64();
         if self.rounds_left() < 2 * ROUNDS_MIN {
             let runs = 4 * ROUNDS_MIN;
@@ -108,17 +108,17 @@ impl<'a> Trials<'a> {
                 format!("a run takes {run_s:.1} s, and a result needs {runs} more"),
             ));
         }
-        let measured_s = self.run_with(&[]).duration.as_secs_f64();
+        let measured_s = self.run_config(&[]).duration.as_secs_f64();
         self.console.print_stage(&format!(
             "plan     {candidates} to try; a run measures {measured_s:.1} of its {run_s:.1} s"
         ));
         Ok(())
     }
 
-    fn run_with(&self, settings: &[Setting]) -> Run {
+    fn run_config(&self, settings: &[Setting]) -> Run {
         let mut run = self.site.run_with(settings);
-        run.warmup = run.warmup.min(self.load / 5);
-        run.duration = run.duration.min(self.load - run.warmup);
+        run.warmup = run.warmup.min(self.load_duration / 5);
+        run.duration = run.duration.min(self.load_duration - run.warmup);
         run
     }
 
@@ -130,7 +130,7 @@ impl<'a> Trials<'a> {
     }
 
     fn run_time(&self) -> Duration {
-        let run = self.run_with(&[]);
+        let run = self.run_config(&[]);
         self.overhead() + run.warmup + run.duration
     }
 
@@ -140,7 +140,7 @@ impl<'a> Trials<'a> {
         path: &Path,
         round: Option<String>,
     ) -> Result<Report, Failure> {
-        let (run, left) = (self.run_with(settings), self.stop.time_left());
+        let (run, left) = (self.run_config(settings), self.stop.time_left());
         let (console, stop) = match round {
             Some(_) => (
                 self.console.without_stages(),
@@ -150,27 +150,31 @@ impl<'a> Trials<'a> {
             None => (self.console, self.stop.clone()),
         };
         stop.check()?;
-        let directory = ReportDirectory::at(path.to_owned())?;
+        let directory = ReportDirectory::create_at(path.to_owned())?;
         let (made_with, is_first) = (persistent_settings(settings), round.is_none());
-        let mut kept = match self.kept.take().filter(|it| it.made_with == made_with) {
-            Some(kept) => kept,
+        let mut reusable_node = match self
+            .reusable_node
+            .take()
+            .filter(|it| it.made_with == made_with)
+        {
+            Some(reusable_node) => reusable_node,
             None => ReusableNode {
-                testbed: prepare(&self.run_with(&made_with), console, &stop)?,
+                testbed: prepare(&self.run_config(&made_with), console, &stop)?,
                 made_with,
-                made_in: left - self.stop.time_left(),
+                creation_time: left - self.stop.time_left(),
             },
         };
-        let (testbed, left_when_made) = (&mut kept.testbed, self.stop.time_left());
+        let (testbed, left_when_made) = (&mut reusable_node.testbed, self.stop.time_left());
         testbed.restart(&run, &stop)?;
         // Once the log has grown, recovering it may take longer than creating a new node. The node is kept only while a
         // restart is faster.
-        let is_worth_keeping = left_when_made - self.stop.time_left() < kept.made_in;
+        let is_worth_keeping = left_when_made - self.stop.time_left() < reusable_node.creation_time;
         testbed.round = round;
         let (report, ended) = self
             .site
             .run_off_shard_cores(|| testbed.measure(&run, Some(&directory), console, &stop))?;
         ended?;
-        self.kept = is_worth_keeping.then_some(kept);
+        self.reusable_node = is_worth_keeping.then_some(reusable_node);
         let took = if is_first { left_when_made } else { left } - self.stop.time_left();
         self.overheads
             .push(took.saturating_sub(run.warmup + run.duration));

@@ -87,12 +87,12 @@ pub(crate) fn not_reached(endpoints: &[String], reason: &str) -> ClientError {
     }
 }
 
-/// The text that `spread` appends to the name of the keyspace.
+/// The text that `spread_error` appends to the name of the keyspace.
 const SPREAD_SUFFIX: &str = " is spread over several groups: use keyspace(..).of(key)";
 
 /// Builds the error for a keyspace that has several groups when the call needs a single one. This reuses `NoKeyspace`,
 /// because a new variant would break programs that match all variants of [`ClientError`].
-pub(crate) fn spread(keyspace: &str) -> ClientError {
+pub(crate) fn spread_error(keyspace: &str) -> ClientError {
     ClientError::NoKeyspace(format!("{keyspace}{SPREAD_SUFFIX}"))
 }
 

@@ -70,11 +70,11 @@ pub(crate) struct ServerState {
     /// Number of sessions opened so far.
     pub(crate) opened: u64,
     /// The number of further commands that the server refuses with `SessionExpired`.
-    pub(crate) expires: u32,
+    pub(crate) expiries_left: u32,
     /// Number of sessions closed so far.
     pub(crate) closed: u64,
     /// If set, the server closes one connection as soon as this many commands are applied, without answering them.
-    pub(crate) cut_after: Option<u64>,
+    pub(crate) disconnect_after: Option<u64>,
     pub(crate) behavior: Behavior,
     /// Whether the node belongs to no cluster. It then refuses all requests except `NodeInfo` with `NotFormed`.
     pub(crate) is_blank: bool,
@@ -85,7 +85,7 @@ pub(crate) struct ServerState {
     /// The address of a second node for the cluster map, which tests use as a leader that does not answer.
     pub(crate) dead_leader: Option<String>,
     /// How many `KeyspaceCreate` requests the server redirects to the second node before it acts as the leader.
-    pub(crate) refuses: u32,
+    pub(crate) redirects_left: u32,
     /// Whether the server answers the next `KeyspaceCreate` with `LeadershipLost`, which leaves its outcome unknown.
     pub(crate) steps_down: bool,
     /// Whether the server answers `KeyspaceCreate` with `NotReady`.
@@ -94,16 +94,16 @@ pub(crate) struct ServerState {
 
 /// Simulates a frozen server, and returns its listener and address. The kernel accepts connections while the listener
 /// exists, but they get no answer.
-pub(crate) fn hang() -> (TcpListener, String) {
+pub(crate) fn frozen_server() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
     (listener, address)
 }
 
 /// Starts a server and returns its address.
-pub(crate) fn serve(cut_after: Option<u64>) -> String {
+pub(crate) fn serve(disconnect_after: Option<u64>) -> String {
     let state = ServerState {
-        cut_after,
+        disconnect_after,
         ..ServerState::default()
     };
     serve_from(state).0
@@ -167,8 +167,11 @@ fn serve_connection(mut stream: TcpStream, state: &Mutex<ServerState>) -> std::i
         }
         has_lost_some |= !matches!(state.behavior, Behavior::Normal | Behavior::Full)
             && state.received > received;
-        if state.cut_after.is_some_and(|after| state.applied >= after) {
-            state.cut_after = None;
+        if state
+            .disconnect_after
+            .is_some_and(|after| state.applied >= after)
+        {
+            state.disconnect_after = None;
             return Ok(());
         }
         drop(state);
@@ -196,8 +199,8 @@ fn answer(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>) {
             head,
             &Refusal::LeadershipLost { leader, term },
         );
-    } else if frame.kind == FrameKind::KeyspaceCreate && state.refuses > 0 {
-        state.refuses -= 1;
+    } else if frame.kind == FrameKind::KeyspaceCreate && state.redirects_left > 0 {
+        state.redirects_left -= 1;
         let (leader, term) = (Some(NodeId::new(2)), Term::new(1));
         write_refusal(out, request, head, &Refusal::NotLeader { leader, term });
     } else if frame.kind == FrameKind::Map && state.behavior == Behavior::IgnoresCallsAndMaps {
@@ -211,8 +214,8 @@ fn answer(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>) {
         write_attached(out, request, head, &attached);
     } else if frame.kind == FrameKind::Command {
         state.received += 1;
-        if state.expires > 0 {
-            state.expires -= 1;
+        if state.expiries_left > 0 {
+            state.expiries_left -= 1;
             write_refusal(out, request, head, &Refusal::SessionExpired);
             return;
         }

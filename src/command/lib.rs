@@ -89,7 +89,7 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     interruption::exit_on_signals_as_init();
     if matches!(verb, Verb::Lock(_)) {
         // Standard output belongs to the command that runs under the lock.
-        console.yield_output();
+        console.reserve_output();
     }
     if let Some(parent) = globals.parent {
         parent::end_with(parent)?;

@@ -55,18 +55,18 @@ impl Budget {
     }
 
     /// Returns how many concurrent calls of one kind the budget allows, up to `most`.
-    pub(crate) fn calls(self, most: usize) -> usize {
+    pub(crate) fn calls_max(self, most: usize) -> usize {
         most.min(self.bytes / CALL_BYTES)
     }
 
     /// Returns how many connections the budget and the file descriptor limit allow, up to `most`. `threads` is the
     /// number of threads that have their own cluster clients.
-    pub(crate) fn connections(self, most: usize, threads: usize) -> usize {
+    pub(crate) fn connections_max(self, most: usize, threads: usize) -> usize {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let kept = (descriptors / SPARE_FDS_DIVISOR).clamp(SPARE_FDS_MIN, SPARE_FDS_MAX);
         let left = descriptors
             .saturating_sub(kept + threads.saturating_sub(1) as u64 * SPARE_FDS_PER_THREAD);
-        self.calls(most)
+        self.calls_max(most)
             .min(usize::try_from(left).unwrap_or(usize::MAX))
             .max(1)
     }

@@ -64,7 +64,7 @@ struct GrantPoller {
     members: Vec<String>,
     /// The nodes that answered their latest poll, by address. Each has its connection, and the administrators that it
     /// reported.
-    lines: BTreeMap<String, (Line, Vec<String>)>,
+    connections: BTreeMap<String, (Line, Vec<String>)>,
     /// The number of polls so far, which selects the next node.
     turn: usize,
 }
@@ -92,7 +92,7 @@ impl Roles {
             cluster: map.cluster,
             members,
             endpoints,
-            lines: BTreeMap::new(),
+            connections: BTreeMap::new(),
             turn: 0,
         };
         let own = Arc::downgrade(&roles);
@@ -130,7 +130,7 @@ impl GrantPoller {
 
     fn ask_next(&mut self, grants: &watch::Sender<Grants>) -> Result<(), OperatorError> {
         let deadline = Deadline::after(POLL_TIMEOUT);
-        let (mut line, mut asked) = (self.next_line(deadline)?, CallersRequest::default());
+        let (mut line, mut asked) = (self.next_connection(deadline)?, CallersRequest::default());
         let before = {
             let grants = grants.borrow();
             (grants.recovery_count, grants.table.revision)
@@ -151,25 +151,29 @@ impl GrantPoller {
             }
         }
         let mut administrators = response.administrators.clone();
-        administrators.retain(|name| self.lines.values().all(|(_, named)| named.contains(name)));
+        administrators.retain(|name| {
+            self.connections
+                .values()
+                .all(|(_, named)| named.contains(name))
+        });
         grants.send_if_modified(|it| {
             std::mem::replace(&mut it.administrators, administrators) != it.administrators
         });
-        self.lines
+        self.connections
             .insert(line.address().to_owned(), (line, response.administrators));
         Ok(())
     }
 
-    fn next_line(&mut self, deadline: Deadline) -> Result<Line, OperatorError> {
+    fn next_connection(&mut self, deadline: Deadline) -> Result<Line, OperatorError> {
         let all: BTreeSet<&String> = self.endpoints.iter().chain(&self.members).collect();
-        self.lines.retain(|address, _| all.contains(address));
+        self.connections.retain(|address, _| all.contains(address));
         self.turn += 1;
         let address = all
             .iter()
             .nth(self.turn % all.len())
             .map(|it| (*it).clone())
             .expect("an endpoint has answered");
-        let known = self.lines.remove(&address).map(|(line, _)| line);
+        let known = self.connections.remove(&address).map(|(line, _)| line);
         let needs_map = known.is_none() || self.turn.is_multiple_of(POLLS_PER_MAP_REFRESH);
         let mut line = known.unwrap_or_else(|| Line::to(address.clone()));
         if needs_map {

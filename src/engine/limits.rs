@@ -148,11 +148,11 @@ pub const RESERVE_SEGMENTS: usize = 1;
 /// The head records of all groups may take at most `1 / HEAD_SHARE` of a segment. This limits the number of groups in a
 /// log: at the limit, no more groups are created.
 /// Test: `groups_that_the_log_cannot_take_are_refused`.
-pub const HEAD_SHARE: u64 = 16;
+pub const HEAD_DIVISOR: u64 = 16;
 /// On a full disk, checkpoints leave `1 / LAST_SEGMENT_RESERVE_SHARE` of the last available segment free. Hard states
 /// and restarts can still be written there while the checkpoint waits for space.
 /// Test: `a_checkpoint_that_is_larger_than_the_reserve_leaves_room_for_promises`.
-pub const LAST_SEGMENT_RESERVE_SHARE: u64 = 8;
+pub const LAST_SEGMENT_RESERVE_DIVISOR: u64 = 8;
 /// Maximum number of items in the in-memory index of a log. At the limit, the log behaves as on a full disk.
 ///
 /// Each batch has one item for each group that has entries in it. An item takes 16 bytes, and twice that during
@@ -160,7 +160,7 @@ pub const LAST_SEGMENT_RESERVE_SHARE: u64 = 8;
 /// Test: `a_full_index_passes_the_marks_as_a_full_disk_does`.
 pub const INDEX_ITEMS_MAX: usize = 48 * MIB;
 /// Leaders refuse ordinary commands while `1 / INDEX_SOFT_SHARE` or less of the log's index is free.
-pub const INDEX_SOFT_SHARE: usize = 16;
+pub const INDEX_SOFT_DIVISOR: usize = 16;
 /// Maximum number of logs that the manifest (identity file) of a node can list. These are the logs of its shards, and
 /// logs from earlier placements of shards.
 pub const LOGS_MAX: usize = 256;
@@ -175,7 +175,7 @@ pub const CLUSTER_NAME_BYTES_MAX: usize = 64;
 
 /// A log may have to write to a segment that was not filled with zeros. Once it has used `1 / UNFILLED_SHARE` of that
 /// segment, it switches to a filled segment if there is one.
-pub const UNFILLED_SHARE: u64 = 16;
+pub const UNFILLED_DIVISOR: u64 = 16;
 /// When a log needs segments faster than they can be filled, filling stops until the log has taken this many more
 /// segments.
 /// Test: `filling_stops_while_the_log_outruns_it`.
@@ -197,9 +197,9 @@ pub const REMOVE_BYTES: u64 = 256 * KIB as u64;
 /// factor, which frees 11 MB/s. When the space is needed urgently, it is `FILL_PAUSE_MS` divided by this factor, which
 /// frees 170 MB/s.
 /// Test: `spares_are_removed_slowly_unless_their_room_is_missed`.
-pub const REMOVE_PAUSES: u32 = 4;
+pub const REMOVE_PAUSE_FACTOR: u32 = 4;
 /// Surplus spares are removed at the urgent rate while they take more than `1 / SURPLUS_SHARE` of the free disk space.
-pub const SURPLUS_SHARE: u64 = 16;
+pub const SURPLUS_DIVISOR: u64 = 16;
 /// Pause between two writes while a segment is filled with zeros. The resulting 20 MB/s do not disturb foreground
 /// writes.
 pub const FILL_PAUSE_MS: u64 = 6;
@@ -214,7 +214,7 @@ const _: () = assert!(
 /// other groups need not wait for it. This does not apply to group 0, or to a checkpoint that is larger than the memory
 /// left for states.
 /// Test: `a_small_group_answers_while_the_machine_of_a_large_one_is_built`.
-pub const DEFERRED_BUILD_SHARE: u64 = 32;
+pub const DEFERRED_BUILD_DIVISOR: u64 = 32;
 /// Size of the chunks in which a checkpoint is written and sent.
 pub const CHECKPOINT_CHUNK_BYTES: usize = 256 * KIB;
 const _: () = assert!(CHECKPOINT_CHUNK_BYTES + 4 * KIB <= RECORD_BYTES_MAX);
@@ -328,7 +328,7 @@ pub const WAITING_READ_MS: u64 = 1_000;
 /// Time for which a long-polling query waits for a newer entry. The query is then answered during the group's next
 /// periodic work, before its client suspects that the node has failed.
 /// Test: `a_query_can_wait_for_the_next_entry`.
-pub const LATER_QUERY_MS: u64 = 100;
+pub const LONG_POLL_MS: u64 = 100;
 /// Maximum number of committed entries that a follower has yet to apply while it serves reads. A follower that is
 /// further behind refuses its readers.
 /// Test: `a_follower_that_falls_far_behind_sends_its_readers_away`.

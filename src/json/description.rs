@@ -180,7 +180,7 @@ impl Description {
     /// included, as `Variant.field`.
     #[must_use]
     pub fn about_parts(&self, schema: &Value) -> Vec<(String, String)> {
-        outline::parts(self.resolve(schema))
+        outline::documented_parts(self.resolve(schema))
     }
 
     /// Finds an operation by its kind and name.

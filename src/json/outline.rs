@@ -97,7 +97,7 @@ pub(crate) fn example(definitions: &Definitions, schema: &Value, depth: usize) -
 
 /// Returns the name and description of each field or variant that has a description. A field of a variant is named
 /// `Variant.field`.
-pub(crate) fn parts(schema: &Value) -> Vec<(String, String)> {
+pub(crate) fn documented_parts(schema: &Value) -> Vec<(String, String)> {
     let about = |name: &str, it: &Value| {
         Some((
             name.to_owned(),
@@ -112,7 +112,7 @@ pub(crate) fn parts(schema: &Value) -> Vec<(String, String)> {
             .or(variant["required"][0].as_str());
         let name = name.unwrap_or_default();
         all.extend(about(name, variant));
-        let inner = parts(&variant["properties"][name]).into_iter();
+        let inner = documented_parts(&variant["properties"][name]).into_iter();
         all.extend(inner.map(|(field, text)| (format!("{name}.{field}"), text)));
     }
     all

@@ -127,7 +127,7 @@ fn integer<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
     let number = value.as_f64().filter(|it| it.fract() == 0.0);
     let tree = match (number, value.as_str()) {
         #[expect(clippy::cast_possible_truncation, reason = "it is whole and small")]
-        (Some(number), _) if number.abs() <= SAFE_MAX as f64 => signed(number as i128),
+        (Some(number), _) if number.abs() <= SAFE_MAX as f64 => integer_tree(number as i128),
         (Some(number), _) if (least as f64..=most as f64).contains(&number) => {
             let reason = "JavaScript may have rounded a number this large: write it as a string";
             return Err(Mistake::new(reason));
@@ -154,10 +154,10 @@ fn is_integer(text: &str) -> bool {
 /// Parses a decimal integer. Returns `None` if `text` is not one, or does not fit into 128 bits.
 fn digits<'a>(text: &str) -> Option<Tree<'a>> {
     let natural = text.parse().map(Tree::Natural);
-    natural.or_else(|_| text.parse().map(signed)).ok()
+    natural.or_else(|_| text.parse().map(integer_tree)).ok()
 }
 
-fn signed<'a>(number: i128) -> Tree<'a> {
+fn integer_tree<'a>(number: i128) -> Tree<'a> {
     u128::try_from(number).map_or(Tree::Negative(number), Tree::Natural)
 }
 

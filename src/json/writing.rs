@@ -56,7 +56,7 @@ impl Written {
         }
         let mut value = crate::reading::parse(self.text.as_bytes())?;
         // If nothing was replaced, return the original text, whose fields are in the order of the Rust type.
-        Ok(match join_bytes(definitions, schema, &mut value) {
+        Ok(match replace_byte_lists(definitions, schema, &mut value) {
             0 => self.text,
             _ => value.to_string(),
         })
@@ -65,10 +65,10 @@ impl Written {
 
 /// Replaces each list of numbers that the schema declares as bytes by a byte string. Returns the number of replaced
 /// lists.
-fn join_bytes(definitions: &Definitions, schema: &Value, value: &mut Value) -> usize {
+fn replace_byte_lists(definitions: &Definitions, schema: &Value, value: &mut Value) -> usize {
     let schema = schema::resolve(definitions, schema);
     if let Some(some) = schema::optional(schema) {
-        return join_bytes(definitions, some, value);
+        return replace_byte_lists(definitions, some, value);
     }
     match value {
         Value::Array(items) if schema["format"] == BYTES => {
@@ -77,7 +77,8 @@ fn join_bytes(definitions: &Definitions, schema: &Value, value: &mut Value) -> u
             1
         }
         Value::Array(items) => {
-            let join = |(index, item)| join_bytes(definitions, schema::item(schema, index), item);
+            let join =
+                |(index, item)| replace_byte_lists(definitions, schema::item(schema, index), item);
             items.iter_mut().enumerate().map(join).sum()
         }
         Value::Object(fields) => {
@@ -85,7 +86,7 @@ fn join_bytes(definitions: &Definitions, schema: &Value, value: &mut Value) -> u
             let join = |(name, field): (&String, &mut Value)| {
                 let inner = schema["properties"].get(name).or(schema::values(schema));
                 let inner = inner.or_else(|| variants.iter().find(|it| it.0 == name)?.1);
-                inner.map_or(0, |inner| join_bytes(definitions, inner, field))
+                inner.map_or(0, |inner| replace_byte_lists(definitions, inner, field))
             };
             fields.iter_mut().map(join).sum()
         }

@@ -128,8 +128,8 @@ pub struct Replica {
     pub(crate) all_vote: bool,
     /// Whether the caller would prefer another voter to be the leader.
     pub(crate) is_reluctant: bool,
-    /// Whether the log begins after an initial snapshot. See [`Replica::begin_with_state`].
-    pub(crate) begins_with_state: bool,
+    /// Whether the log begins after an initial snapshot. See [`Replica::begin_with_snapshot`].
+    pub(crate) begins_with_snapshot: bool,
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
     /// The length of the *silent start*, the period after startup in which this replica does not vote. It starts out as
@@ -246,7 +246,7 @@ impl Replica {
             applies: ApplyStatus::Running,
             wants_checkpoint: false,
             is_reluctant: false,
-            begins_with_state: false,
+            begins_with_snapshot: false,
             last_read_request: 0,
             memory,
             reported: (Role::Follower, hard_state.term, None),
@@ -400,7 +400,7 @@ impl Replica {
             "{floor:?} is above commit {}",
             self.commit_index
         );
-        self.keep_terms_up_to(floor.index);
+        self.record_terms_up_to(floor.index);
         self.log.raise_floor(floor);
     }
 

@@ -65,7 +65,7 @@ const ENDED: u64 = 0;
 
 /// The number of requests from which a session's count is cached in `Locks::counts`. Fewer requests are counted one by
 /// one.
-const COUNTED_MAX: usize = 16;
+const CACHED_COUNT_MIN: usize = 16;
 
 /// Requests a lock. An `Outcome` event reports the result, whether the result is known at once or only later. There is
 /// no event if the request is refused with `NameTooLong` or `NotInForce`.
@@ -208,7 +208,7 @@ impl Locks {
 
     /// Returns the session of the request with this fence, if the request holds its lock. Requests of ended sessions
     /// are first removed from the front of the lock's queue.
-    fn holder_session(&mut self, fence: u64, context: &mut Context<Self>) -> Option<u64> {
+    fn resolve_holder(&mut self, fence: u64, context: &mut Context<Self>) -> Option<u64> {
         let name = self.names.get(&fence)?.clone();
         let (held, session) = self.remove_ended_holders(&name, context)?;
         (held == fence).then_some(session)
@@ -227,7 +227,7 @@ impl Locks {
 
     /// Updates the cached number of a session's requests.
     fn note_count(&mut self, session: u64, count: usize) {
-        if count >= COUNTED_MAX {
+        if count >= CACHED_COUNT_MIN {
             self.counts.insert(session, count);
         } else {
             self.counts.remove(&session);
@@ -339,7 +339,7 @@ impl Machine for Locks {
             return self.clear(number, context);
         }
         let fence = number;
-        if self.holder_session(fence, context).is_none()
+        if self.resolve_holder(fence, context).is_none()
             && let Some((name, session)) = self.remove_request(fence, context)
         {
             publish_outcome(context, &name, (fence, session), false);
@@ -405,7 +405,7 @@ impl Apply<Confirm> for Locks {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Confirm>, context: &mut Context<Self>) -> bool {
-        self.holder_session(commit.command.fence, context) == Some(session_of(&commit))
+        self.resolve_holder(commit.command.fence, context) == Some(session_of(&commit))
     }
 }
 

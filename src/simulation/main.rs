@@ -117,7 +117,7 @@ fn main() -> ExitCode {
         true => Verbosity::Verbose,
         false => Verbosity::Quiet,
     };
-    if let Some(counted) = count(&arguments, seeds.start, &Trace::new(echo)) {
+    if let Some(counted) = run_measurement(&arguments, seeds.start, &Trace::new(echo)) {
         let (Ok(text) | Err(text)) = &counted;
         eprintln!("{text}");
         return ExitCode::from(u8::from(counted.is_err()));
@@ -154,7 +154,11 @@ fn main() -> ExitCode {
 
 /// Runs the measurement that `--shards` or `--groups` asks for, and returns its report. Returns `None` if neither
 /// option is given.
-fn count(arguments: &Arguments, seed: u64, trace: &Trace) -> Option<Result<String, String>> {
+fn run_measurement(
+    arguments: &Arguments,
+    seed: u64,
+    trace: &Trace,
+) -> Option<Result<String, String>> {
     Some(match arguments.shards {
         Some(most) => cores::table(seed, most, trace),
         None => scale::measure(seed, arguments.nodes.zip(arguments.groups)?, trace),

@@ -157,7 +157,7 @@ impl Network {
     }
 
     /// Decides at random whether to corrupt `bytes`. If so, returns a copy in which one bit is flipped.
-    fn flipped(&mut self, number: ConnectionNumber, bytes: &[u8]) -> Option<Vec<u8>> {
+    fn maybe_flip_bit(&mut self, number: ConnectionNumber, bytes: &[u8]) -> Option<Vec<u8>> {
         let slots = self.connections.get(&number)?.slots;
         // Only hellos (the first messages on a connection) and frames with a checksum are corrupted. Some clients send
         // no checksums, because they treat their node as an older release.
@@ -249,7 +249,7 @@ impl Network {
         else {
             return;
         };
-        let flipped = self.flipped(number, bytes);
+        let flipped = self.maybe_flip_bit(number, bytes);
         let bytes = flipped.as_deref().unwrap_or(bytes);
         match transport {
             Transport::Stream => {
@@ -405,12 +405,12 @@ impl Network {
                 break;
             }
             self.wakes.remove(&(due_ns, number, at));
-            self.arrive(now_ns, number, at, &mut arrivals);
+            self.deliver_due(now_ns, number, at, &mut arrivals);
         }
         arrivals
     }
 
-    fn arrive(
+    fn deliver_due(
         &mut self,
         now_ns: u64,
         number: ConnectionNumber,

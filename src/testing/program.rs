@@ -67,7 +67,7 @@ impl Program {
             Err(error) => panic!("cannot run {}: {error}", self.path().display()),
         };
         let all = String::from_utf8_lossy(&output.stdout);
-        let Some(printed) = self.printed(&all) else {
+        let Some(printed) = self.server_output(&all) else {
             panic!("{NO_SERVER}");
         };
         if output.status.success() {
@@ -96,7 +96,7 @@ impl Program {
 
     /// Returns the part of the standard output `all` that the server printed, without the output of the test harness.
     /// Returns `None` if the test executable did not run a server.
-    fn printed<'a>(&self, all: &'a str) -> Option<&'a str> {
+    fn server_output<'a>(&self, all: &'a str) -> Option<&'a str> {
         match self {
             Self::Built(_) => Some(all),
             Self::OfTests => all.split_once(START_MARKER).map(|(_, own)| own),

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 /// The prefix of the folders' names.
 const PREFIX: &str = "margay-test-";
 /// The name of the folder in which Cargo puts test executables: `<target>/<profile>/deps`.
-const PROGRAMS: &str = "deps";
+const DEPS_FOLDER: &str = "deps";
 
 /// A temporary folder that is removed when this value is dropped, or by a later test if this process is killed.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ pub(super) fn parent() -> PathBuf {
     let program = std::env::current_exe().unwrap_or_default();
     let built = program
         .parent()
-        .filter(|folder| folder.ends_with(PROGRAMS))
+        .filter(|folder| folder.ends_with(DEPS_FOLDER))
         .and_then(|folder| folder.ancestors().nth(2));
     built.map_or(system, |target| target.join("tmp"))
 }

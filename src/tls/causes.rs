@@ -42,7 +42,10 @@ impl Failure {
     #[must_use]
     pub fn of(error: &Error, own: &Certificate) -> Self {
         Self(if let Error::InvalidCertificate(fault) = error {
-            format!("the certificate of the other side {}", fault_of(fault))
+            format!(
+                "the certificate of the other side {}",
+                describe_fault(fault)
+            )
         } else if let Error::AlertReceived(alert) = error {
             explain_alert(*alert, own)
         } else if *error == Error::NoCertificatesPresented {
@@ -58,7 +61,7 @@ impl Failure {
 }
 
 /// Describes a certificate error as a phrase that continues the words "the certificate", such as "has expired on ...".
-pub(crate) fn fault_of(fault: &CertificateError) -> String {
+pub(crate) fn describe_fault(fault: &CertificateError) -> String {
     use CertificateError as Fault;
     if let Fault::ExpiredContext { not_after, .. } = fault {
         format!("has expired on {}", date(not_after.as_secs()))

@@ -2,7 +2,7 @@
 //! authorities (CAs) that it trusts. The files are validated when they are read, and are turned into rustls
 //! configurations for clients and servers.
 
-use crate::causes::fault_of;
+use crate::causes::describe_fault;
 use crate::certificate::{Certificate, NODE_UNIT, unix_seconds};
 use crate::chain::Chain;
 use crate::files::{self, Contents, FileError, Files};
@@ -285,7 +285,7 @@ fn read_chain(
     let Some(own) = (0..chain.len()).find(|at| certified(&chain[*at..]).keys_match().is_ok())
     else {
         if let Err(Error::InvalidCertificate(fault)) = certified(&chain).keys_match() {
-            let reason = format!("the certificate {}", fault_of(&fault));
+            let reason = format!("the certificate {}", describe_fault(&fault));
             return Err(FileError::new(&files.certificate, reason));
         }
         let reason = format!("the key does not match {}", files.certificate.display());
@@ -324,12 +324,12 @@ fn check(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result<(), Strin
     }
     trust
         .verify(own, &ders(&chain[1..]))
-        .map_err(|error| fault_in(&error))
+        .map_err(|error| describe_error(&error))
 }
 
-fn fault_in(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     if let Error::InvalidCertificate(fault) = error {
-        fault_of(fault)
+        describe_fault(fault)
     } else {
         format!("is not valid: {error}")
     }
@@ -352,8 +352,8 @@ pub fn client_fault(authorities: &Path, certificate: &Path) -> Result<Option<Str
             .verify_client_cert(chain[0].der(), &ders(&chain[1..]), UnixTime::now());
     let kinds = "needs a key that is RSA of 2048 to 8192 bits, P-256, P-384 or Ed25519";
     Ok(match verified {
-        Ok(_) => (!keys::is_checkable(&chain[0], &provider)).then(|| kinds.to_owned()),
-        Err(error) => Some(fault_in(&error)),
+        Ok(_) => (!keys::has_supported_key(&chain[0], &provider)).then(|| kinds.to_owned()),
+        Err(error) => Some(describe_error(&error)),
     })
 }
 

@@ -17,7 +17,7 @@ const DER_SEQUENCE: u8 = 0x30;
 
 /// Replacements that restore the line breaks that PEM requires. They turn the escape sequences `\r` and `\n` into line
 /// breaks, and put the `BEGIN` and `END` markers on lines of their own.
-const LINE_ENDS: [(&str, &str); 6] = [
+const LINE_BREAK_FIXES: [(&str, &str); 6] = [
     ("\\r", "\n"),
     ("\\n", "\n"),
     ("-----BEGIN", "\n-----BEGIN"),
@@ -29,7 +29,7 @@ const LINE_ENDS: [(&str, &str); 6] = [
 /// The start of `-----BEGIN` in base64. It identifies a PEM file that is still base64-encoded, as in a Kubernetes
 /// secret.
 const ENCODED_BEGIN: &str = "LS0tLS1CRUdJ";
-const ENCODED: &str = "it is PEM in base64: convert it with `base64 -d`";
+const BASE64_HINT: &str = "it is PEM in base64: convert it with `base64 -d`";
 
 /// The reason why a certificate or key file cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -109,10 +109,10 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
 /// PEM is ASCII, so zero bytes and non-ASCII bytes are dropped, which also handles UTF-16 and byte order marks. Missing
 /// line breaks are restored: concatenated files may lack the break between them, and text from an environment variable
 /// may lack all breaks.
-fn lines(bytes: &[u8]) -> String {
+fn normalise_pem(bytes: &[u8]) -> String {
     let ascii = bytes.iter().filter(|byte| (1..0x80).contains(*byte));
     let text: String = ascii.map(|byte| char::from(*byte)).collect();
-    let text = LINE_ENDS
+    let text = LINE_BREAK_FIXES
         .iter()
         .fold(text, |text, (from, to)| text.replace(from, to));
     let lines = text.split(['\r', '\n']).map(str::trim);
@@ -135,7 +135,7 @@ pub(crate) fn certificates(
             "it is binary, not PEM: convert it with `openssl x509 -inform der` or `openssl pkcs12 -nokeys`",
         );
     }
-    let text = lines(bytes);
+    let text = normalise_pem(bytes);
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match all {
         Ok(all) if !all.is_empty() => Ok(all),
@@ -149,7 +149,7 @@ pub(crate) fn certificates(
         Ok(_) if text.contains("TRUSTED CERTIFICATE") => {
             refused("it has OpenSSL's settings of trust: convert it with `openssl x509`")
         }
-        Ok(_) if text.starts_with(ENCODED_BEGIN) => refused(ENCODED),
+        Ok(_) if text.starts_with(ENCODED_BEGIN) => refused(BASE64_HINT),
         Ok(_) => refused("it has no line `-----BEGIN CERTIFICATE-----`"),
         Err(_) => refused("its PEM is damaged or cut off"),
     }
@@ -157,7 +157,7 @@ pub(crate) fn certificates(
 
 /// Parses the first private key in the content of a PEM file.
 pub(crate) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, FileError> {
-    let text = lines(bytes);
+    let text = normalise_pem(bytes);
     let reason = if is_binary(bytes) {
         "it is binary, not PEM: convert it with `openssl pkey -inform der` or `openssl pkcs12 -nocerts -noenc`"
     } else if text.contains("ENCRYPTED") {
@@ -169,7 +169,7 @@ pub(crate) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, F
     } else if text.contains("CERTIFICATE") {
         "it has a certificate, and no key"
     } else if text.starts_with(ENCODED_BEGIN) {
-        ENCODED
+        BASE64_HINT
     } else {
         "it has no line `-----BEGIN PRIVATE KEY-----`"
     };

@@ -15,7 +15,7 @@ const RSA_BITS: std::ops::RangeInclusive<usize> = 2_048..=8_192;
 const CURVE_KEY_START: [u8; 4] = [0x02, 1, 1, 0x04];
 
 /// Returns whether `provider` can verify signatures that are made with the key of this certificate.
-pub(crate) fn is_checkable(certificate: &Certificate, provider: &CryptoProvider) -> bool {
+pub(crate) fn has_supported_key(certificate: &Certificate, provider: &CryptoProvider) -> bool {
     X509Certificate::from_der(certificate.der()).is_ok_and(|(_, parsed)| {
         let key = parsed.public_key();
         let mut known = provider.signature_verification_algorithms.all.iter();

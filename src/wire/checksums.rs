@@ -21,7 +21,7 @@ pub(crate) const HAS_CHECKSUM: u16 = 1;
 
 /// The value to XOR into a header's own checksum when `HAS_CHECKSUM` is set. A CRC is linear, so this value is the same
 /// for every header, and the checksum need not be computed again.
-const FLAG_IN_CHECKSUM: u32 = {
+const FLAG_CRC_DELTA: u32 = {
     const POLYNOMIAL: u32 = 0x82f6_3b78;
     // The flag is the first bit of the last 10 bytes that the header's checksum covers. So compute the CRC of those 80
     // bits, with only that bit set.
@@ -82,7 +82,7 @@ impl Checksums {
             let covered = remainder.get(..covered_bytes(header, length - HEADER_BYTES));
             header.body_crc = U32::new(crc32c(covered.expect("a body is in one piece")));
             header.flags = U16::new(HAS_CHECKSUM);
-            header.crc ^= FLAG_IN_CHECKSUM;
+            header.crc ^= FLAG_CRC_DELTA;
             at += length;
         }
         self.skip_bytes = at - end;

@@ -112,7 +112,7 @@ impl<'a> FrameWriter<'a> {
     /// # Panics
     /// Panics if the frame is larger than [`FRAME_BYTES_MAX`].
     pub fn finish(self) {
-        close(self.out, self.start, self.kind, self.request);
+        fill_header(self.out, self.start, self.kind, self.request);
     }
 
     /// Removes the unfinished frame from the buffer.
@@ -122,7 +122,7 @@ impl<'a> FrameWriter<'a> {
 }
 
 /// Fills in the header of the frame that begins at `start` and extends to the end of `out`.
-pub(crate) fn close(out: &mut [u8], start: usize, kind: AnyKind, request: u64) {
+pub(crate) fn fill_header(out: &mut [u8], start: usize, kind: AnyKind, request: u64) {
     let frame = out
         .get_mut(start..)
         .expect("the frame begins inside its buffer");

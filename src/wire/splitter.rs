@@ -143,7 +143,7 @@ pub struct Splitter {
     /// The offset of the next frame in the received bytes.
     at: u64,
     /// Whether a `FrameError` has occurred, after which no more frames are returned.
-    broken: bool,
+    is_broken: bool,
     /// Whether `trust` was called.
     is_trusted: bool,
 }
@@ -163,7 +163,7 @@ impl Splitter {
             completed: Vec::new(),
             frame_bytes_max,
             at: 0,
-            broken: false,
+            is_broken: false,
             is_trusted: false,
         }
     }
@@ -198,7 +198,7 @@ impl Splitter {
         let first = if self.partial.is_empty() {
             None
         } else {
-            self.complete(&mut rest)
+            self.reassemble(&mut rest)
         };
         Frames {
             first: first.map(|done| done.map(|checked| (checked, self.completed.as_slice()))),
@@ -206,7 +206,7 @@ impl Splitter {
             partial: &mut self.partial,
             frame_bytes_max: self.frame_bytes_max,
             at: &mut self.at,
-            broken: &mut self.broken,
+            is_broken: &mut self.is_broken,
         }
     }
 
@@ -226,7 +226,7 @@ impl Splitter {
 
     /// Moves bytes from `rest` to the incomplete frame in `partial`. If that completes the frame, moves it to
     /// `completed` and returns its header. Returns `None` if more bytes are needed.
-    fn complete<K: TryFrom<u16>>(
+    fn reassemble<K: TryFrom<u16>>(
         &mut self,
         rest: &mut &[u8],
     ) -> Option<Result<ValidHeader<K>, FrameError>> {
@@ -271,7 +271,7 @@ pub struct Frames<'a, K = FrameKind> {
     frame_bytes_max: usize,
     /// The offset of the next frame in the received bytes.
     at: &'a mut u64,
-    broken: &'a mut bool,
+    is_broken: &'a mut bool,
 }
 
 impl<'a, K: TryFrom<u16>> Frames<'a, K> {
@@ -288,7 +288,7 @@ impl<'a, K: TryFrom<u16>> Frames<'a, K> {
     }
 
     fn fail(&mut self, error: FrameError) -> FrameError {
-        *self.broken = true;
+        *self.is_broken = true;
         self.rest = &[];
         self.partial.clear();
         error
@@ -300,7 +300,7 @@ impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
 
     #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
-        if *self.broken {
+        if *self.is_broken {
             return None;
         }
         match self.first.take() {

@@ -40,7 +40,7 @@ const SAVING: [AnyKind; 4] = [
 pub(crate) fn principal(name: &str) -> Principal {
     let id = name.bytes().fold(0, |id, it| 31 * id + u64::from(it));
     let mut principal = Principal::new(name.to_owned(), PrincipalId::new(id));
-    principal.is_unlimited = name.starts_with("root");
+    principal.skips_role_checks = name.starts_with("root");
     principal
 }
 

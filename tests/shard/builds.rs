@@ -74,7 +74,7 @@ fn a_small_group_answers_while_the_machine_of_a_large_one_is_built() {
     };
     while !matches!(ask(&mut world, SMALL), Told::Done(_)) {}
     assert!(is_being_built(&mut world, 0));
-    assert_eq!(world.shard(0).sample().unbuilt, 1);
+    assert_eq!(world.shard(0).sample().starting_replicas, 1);
     assert_eq!(leader_of(&mut world, GROUP), Some(0));
     assert_eq!(world.shard(0).inventory().stopped, 0);
     assert_eq!(codes(&mut world, 0), [Code::MemberBehind.number()]);
@@ -91,7 +91,7 @@ fn a_small_group_answers_while_the_machine_of_a_large_one_is_built() {
         matches!(&told, Told::Done(count) if count[..] == [90]),
         "{told:?}"
     );
-    assert_eq!(world.shard(0).sample().unbuilt, 0);
+    assert_eq!(world.shard(0).sample().starting_replicas, 0);
     assert_eq!(health(&mut world, 0), []);
 }
 

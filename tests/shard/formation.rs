@@ -2,7 +2,7 @@
 
 use crate::client::{Client, Told, create, formed, leader_of};
 use crate::world::World;
-use margay_engine::limits::{MAP_CONFIRMATION_MS, WAITING_FOUNDERS_MAX};
+use margay_engine::limits::{MAP_CONFIRMATION_MS, WAITING_BOOTSTRAPS_MAX};
 use margay_simulation::disk_fault::FaultPlan;
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{
@@ -99,7 +99,7 @@ fn founders_who_wait_are_bounded() {
     let genesis = world.genesis();
     world.node(0).holds_writes = true;
     let mut operator = Client::operate(&mut world, 0, 1);
-    let waiting: Vec<u64> = (0..WAITING_FOUNDERS_MAX)
+    let waiting: Vec<u64> = (0..WAITING_BOOTSTRAPS_MAX)
         .map(|_| operator.send_admin(&mut world, &bootstrap(&genesis)))
         .collect();
     let beyond = operator.send_admin(&mut world, &bootstrap(&genesis));

@@ -737,7 +737,7 @@ fn no_node_stores_newer_members_before_its_manifest_says_so() {
     scene.send(&wishes);
     scene.world.until("all members have the change", |world| {
         let has_it = |place: &usize| {
-            view(world, *place).is_some_and(|it| !it.replica.configuration().is_plain())
+            view(world, *place).is_some_and(|it| !it.replica.configuration().fits_version_1())
         };
         let changed: Vec<usize> = (0..NODES_COUNT).filter(has_it).collect();
         for place in &changed {

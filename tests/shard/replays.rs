@@ -43,7 +43,7 @@ fn a_replay_is_not_healthy_and_takes_no_log_time() {
         assert!(
             reasons.any(|it| it.code == Code::MemberBehind.number() && it.group == Some(GROUP))
         );
-        assert!(world.shard(place).sample().unbuilt > 0);
+        assert!(world.shard(place).sample().starting_replicas > 0);
     }
     (0..3).for_each(|place| world.node(place).holds_tasks = false);
     world.steps(SECOND);
@@ -52,7 +52,7 @@ fn a_replay_is_not_healthy_and_takes_no_log_time() {
     let passed_ms = log_time(&mut world, leader).since_ns(before) / 1_000_000;
     assert!((500..1_500).contains(&passed_ms), "{passed_ms}");
     assert_eq!(health(&mut world, leader), []);
-    assert_eq!(world.shard(leader).sample().unbuilt, 0);
+    assert_eq!(world.shard(leader).sample().starting_replicas, 0);
 }
 
 #[test]

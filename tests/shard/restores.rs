@@ -95,7 +95,7 @@ fn a_wrong_chunk_of_an_earlier_attempt_is_not_installed() {
     send(&mut world, 0, &wrong[..3]);
     send(&mut world, 0, &actions);
     world.steps(50);
-    assert!(view(&mut world, 0).replica.lacks_first_state());
+    assert!(view(&mut world, 0).replica.lacks_first_snapshot());
     send(&mut world, 1, &actions);
     open(&mut world);
     await_same(&mut world, &[0, 1, 2]);

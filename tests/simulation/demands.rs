@@ -75,7 +75,7 @@ fn a_keyspace_is_refused_while_the_nodes_that_joined_are_down_and_created_later(
             .add(world.now_ns + SECOND_NS, Job::Keyspace(create));
         assert_eq!(world.run_for(2 * SECOND_NS), Ok(()), "seed {seed}");
         assert_eq!(world.settle(), Ok(()), "seed {seed}");
-        world.operator.lack_count > 0
+        world.operator.too_few_nodes_count > 0
     };
     assert_eq!((1..=20).filter(is_refused).take(2).count(), 2);
 }

@@ -17,7 +17,7 @@ fn kept_entries_are_copied_and_streamed_under_all_faults() {
         (1..).filter(keeps).take(10),
     );
     let copying = reports.iter().filter(|it| it.copied_bytes > 0).count();
-    let refilled = reports.iter().filter(|it| it.refills > 0).count();
+    let refilled = reports.iter().filter(|it| it.state_transfers > 0).count();
     assert!(
         copying > 0 && refilled > 0,
         "{copying} seeds copy, and {refilled} refill a replica: they prove little"

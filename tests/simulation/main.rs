@@ -34,7 +34,12 @@ fn a_hundred_seeds_keep_every_promise() {
         |it| it.suspensions,
         |it| it.tokens,
     ];
-    let seeds = counts.map(|count| reports.iter().filter(|it| count(&it.readings) > 0).count());
+    let seeds = counts.map(|count| {
+        reports
+            .iter()
+            .filter(|it| count(&it.read_counters) > 0)
+            .count()
+    });
     assert!(
         seeds.iter().all(|count| *count >= 3),
         "too few seeds read at followers, move, are suspended or pass tokens: {seeds:?}"

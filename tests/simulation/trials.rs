@@ -130,7 +130,7 @@ fn a_twin_harms_nobody() {
 #[test]
 fn backups_are_of_one_moment_under_all_faults() {
     let reports = demand_kept(&[Trial::Holds], 3_000, 1..=10);
-    assert!(reports.iter().map(|it| it.moments).sum::<u64>() >= 10);
+    assert!(reports.iter().map(|it| it.consistent_backups).sum::<u64>() >= 10);
 }
 
 /// Whatever a node refuses, puts off or drops, all replicas come to the same state.

@@ -93,7 +93,7 @@ async fn a_session_that_has_ended_is_followed_by_another() -> Result<(), ClientE
     let (client, memory) = connected().await;
     let hits = client.keyspace::<Counter>("hits").await?;
     assert_eq!(hits.of("a").call(&Add { by: 1 }).await?, 1);
-    memory.lock().expect("no panic").expires = 1;
+    memory.lock().expect("no panic").expiries_left = 1;
     assert_eq!(hits.of("a").call(&Add { by: 1 }).await?, 2);
     assert_eq!(memory.lock().expect("no panic").opened, 2);
     Ok(())

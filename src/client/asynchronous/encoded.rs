@@ -27,7 +27,7 @@ impl Session<AnyMachine> {
         level: QueryLevel,
     ) -> Result<Reply, ClientError> {
         let own = self.own.as_ref().map(|it| it.session.key());
-        self.reply_in(own, operation, level, bytes).await
+        self.query_in(own, operation, level, bytes).await
     }
 
     /// Runs an encoded command under an idempotency key. If the group still remembers an output for `key`, returns that

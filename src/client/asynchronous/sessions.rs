@@ -39,10 +39,10 @@ impl Sessions {
             return Ok(session.within(left(until_ns)));
         }
         // The slow path is boxed, so that it does not enlarge the future of every call.
-        Box::pin(Self::open_in(slot, client, group, until_ns)).await
+        Box::pin(Self::lock_and_open(slot, client, group, until_ns)).await
     }
 
-    async fn open_in(
+    async fn lock_and_open(
         slot: SessionSlot,
         client: &Client,
         group: GroupId,

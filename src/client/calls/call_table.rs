@@ -51,7 +51,7 @@ pub(super) struct CallTable {
     /// The node addresses that the user gave, for error messages.
     addresses: String,
     /// The calls that wait for a cluster map.
-    maps: Vec<MapCall>,
+    map_calls: Vec<MapCall>,
     sessions: BTreeMap<SessionKey, SessionCalls>,
     queries: BTreeMap<QueryKey, QueryCall>,
     /// The sessions that were lost (ended without being closed by this client), each with the reason, oldest first. A
@@ -78,7 +78,7 @@ impl CallTable {
     pub(super) const fn new(addresses: String) -> Self {
         Self {
             addresses,
-            maps: Vec::new(),
+            map_calls: Vec::new(),
             sessions: BTreeMap::new(),
             queries: BTreeMap::new(),
             ended: VecDeque::new(),
@@ -113,13 +113,13 @@ impl CallTable {
             answer.send(Ok(map));
             return;
         }
-        if self.maps.len() >= MAP_CALLS_MAX {
+        if self.map_calls.len() >= MAP_CALLS_MAX {
             answer.send(Err(SubmitError::QueueFull.into()));
             return;
         }
         let call = MapCall::begin(protocol, deadline_ns, answer);
         self.deadline_ns = self.deadline_ns.min(call.due_ns());
-        self.maps.push(call);
+        self.map_calls.push(call);
     }
 
     /// Starts to open a session. Fails the call if the client has too many sessions, or if `strategy` directs reads to
@@ -198,7 +198,7 @@ impl CallTable {
 
     /// Asks a group for its `Identity`, and whether its log has reached `index`. The identity distinguishes the group
     /// from other groups that had the same id.
-    pub(super) fn identify(
+    pub(super) fn ask_identity(
         &mut self,
         protocol: &mut Protocol,
         group: GroupId,
@@ -308,7 +308,7 @@ impl CallTable {
             return;
         };
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
-        calls.await_end(deadline_ns, answer);
+        calls.add_close_waiter(deadline_ns, answer);
         calls.close(ClientError::TimedOut);
         calls.submit_waiting(session, protocol);
     }
@@ -349,8 +349,11 @@ impl CallTable {
                 calls.on_changed(session, protocol);
             }
         }
-        for call in self.maps.extract_if(.., |call| call.is_settled(protocol)) {
-            call.end(protocol, &self.addresses);
+        for call in self
+            .map_calls
+            .extract_if(.., |call| call.is_settled(protocol))
+        {
+            call.send_answer(protocol, &self.addresses);
             progress = Progress::Made;
         }
         progress
@@ -380,7 +383,7 @@ impl CallTable {
             } => {
                 let fate = Fate::of(index, outcome);
                 if let Some(calls) = self.sessions.get_mut(&session) {
-                    calls.on_decided(sequence, fate, || {
+                    calls.on_completed(sequence, fate, || {
                         !protocol.take_unreceived(session, sequence)
                     });
                     calls.submit_waiting(session, protocol);
@@ -391,7 +394,7 @@ impl CallTable {
                 let why = why.unwrap_or_else(|| "not answered in time".to_owned());
                 if let Some(calls) = self.sessions.get_mut(&session) {
                     let refusal = protocol.give_up_for_space(session, sequence);
-                    calls.on_pending(sequence, why, refusal);
+                    calls.on_overdue(sequence, why, refusal);
                 }
             }
             Completion::Query {
@@ -451,13 +454,13 @@ impl CallTable {
             earliest_ns = earliest_ns.min(calls.expire(now_ns, &why));
             calls.submit_waiting(*session, protocol);
         }
-        for mut call in core::mem::take(&mut self.maps) {
+        for mut call in core::mem::take(&mut self.map_calls) {
             call.on_time(now_ns);
             if call.due_ns() <= now_ns || call.is_settled(protocol) {
-                call.end(protocol, &self.addresses);
+                call.send_answer(protocol, &self.addresses);
             } else {
                 earliest_ns = earliest_ns.min(call.due_ns());
-                self.maps.push(call);
+                self.map_calls.push(call);
             }
         }
         self.deadline_ns = earliest_ns;

@@ -146,7 +146,7 @@ impl Dispatcher {
                 read_at,
                 deadline_ns,
                 answer,
-            } => calls.identify(
+            } => calls.ask_identity(
                 protocol,
                 position.0,
                 position.1,

@@ -15,28 +15,28 @@ use std::sync::Arc;
 /// because the program may never read events.
 const UNCLAIMED_BYTES_MAX: usize = 2 * margay_machine::EVENT_BYTES_MAX;
 
-/// The event readers of an open session. An event is discarded if there is no reader and `first` is `None`.
+/// The event readers of an open session. An event is discarded if there is no reader and `unclaimed` is `None`.
 #[derive(Debug)]
 pub(super) struct EventSubscribers {
     session: SessionId,
     /// The number of the last event that was distributed.
-    last: u64,
+    last_number: u64,
     mailboxes: Vec<Mailbox>,
     /// A reader that has buffered the events since the session opened. The first subscriber gets this reader, unless
     /// the session submits a command or a query before that.
-    first: Option<EventReader>,
+    unclaimed: Option<EventReader>,
     /// The session's status, if the readers report when the session is suspended and resumes.
     status: Option<SessionStatus>,
 }
 
 impl EventSubscribers {
     pub(super) fn new(session: SessionId, status: Option<SessionStatus>) -> Self {
-        let (mailbox, first) = mailbox(session, 0, status.clone());
+        let (mailbox, unclaimed) = mailbox(session, 0, status.clone());
         Self {
             session,
-            last: 0,
+            last_number: 0,
             mailboxes: vec![mailbox],
-            first: Some(first),
+            unclaimed: Some(unclaimed),
             status,
         }
     }
@@ -44,14 +44,14 @@ impl EventSubscribers {
     /// Called when the session submits a command or a query. Discards the buffered events if no reader has claimed
     /// them.
     pub(super) fn on_call(&mut self) {
-        if self.first.take().is_some() {
+        if self.unclaimed.take().is_some() {
             self.mailboxes.clear();
         }
     }
 
     pub(super) fn subscribe(&mut self) -> EventReader {
-        self.first.take().unwrap_or_else(|| {
-            let (mailbox, reader) = mailbox(self.session, self.last, self.status.clone());
+        self.unclaimed.take().unwrap_or_else(|| {
+            let (mailbox, reader) = mailbox(self.session, self.last_number, self.status.clone());
             self.mailboxes.retain(Mailbox::has_reader);
             self.mailboxes.push(mailbox);
             reader
@@ -59,7 +59,7 @@ impl EventSubscribers {
     }
 
     pub(super) fn on_event(&mut self, number: u64, index: Index, payload: &[u8]) {
-        self.last = number;
+        self.last_number = number;
         self.mailboxes.retain(Mailbox::has_reader);
         let mut shared = None;
         for mailbox in &self.mailboxes {
@@ -68,7 +68,7 @@ impl EventSubscribers {
                 index,
                 Arc::clone(shared.get_or_insert_with(|| Arc::from(payload))),
             );
-            if self.first.is_some() {
+            if self.unclaimed.is_some() {
                 mailbox.trim(UNCLAIMED_BYTES_MAX);
             }
         }

@@ -56,12 +56,12 @@ async fn request<T>(
 }
 
 /// Returns the id of the cluster that the client is connected to.
-pub(crate) async fn cluster_of(queue: &impl RequestQueue) -> Result<ClusterId> {
+pub(crate) async fn fetch_cluster_id(queue: &impl RequestQueue) -> Result<ClusterId> {
     Ok(request(queue, Request::Positions).await?.0)
 }
 
 /// Fetches the stamp of a group. Returns 0 if the group's servers are too old to report stamps.
-pub(crate) async fn stamp_of(queue: &impl RequestQueue, group: GroupId) -> Result<Stamp> {
+pub(crate) async fn fetch_stamp(queue: &impl RequestQueue, group: GroupId) -> Result<Stamp> {
     match identify(queue, &[(group, Index::ZERO)]).await?.remove(0) {
         Err(ClientError::Refused(Refusal::VersionRefused)) => Ok(Stamp::new(0)),
         reply => Ok(identity_of(&reply?)?.stamp),
@@ -125,7 +125,7 @@ fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
 
 /// Returns the slots of a keyspace, which map its keys to groups. Fails if the keyspace runs a state machine other than
 /// `M`.
-pub(crate) async fn slots_of<M: Machine>(
+pub(crate) async fn fetch_slots<M: Machine>(
     queue: &impl RequestQueue,
     known: &SlotMap,
     name: &str,
@@ -154,7 +154,7 @@ pub(crate) async fn slots_of<M: Machine>(
 }
 
 /// Returns the slots of a keyspace, which map its keys to groups, and the names of the state machine that it runs.
-pub(crate) async fn machine_of(
+pub(crate) async fn fetch_machine(
     queue: &impl RequestQueue,
     known: &SlotMap,
     name: &str,

@@ -32,7 +32,7 @@ impl MapCall {
         answer: AnswerSender<Result<SlotMap>>,
     ) -> Self {
         Self {
-            number: protocol.ask_for_map(),
+            number: protocol.request_fresh_map(),
             accept_unconfirmed_ns: Some(now_ns().midpoint(deadline_ns).min(deadline_ns)),
             deadline_ns,
             answer,
@@ -65,7 +65,7 @@ impl MapCall {
 
     /// Answers the call with the map, or with the reason why there is none. `addresses` are the node addresses that the
     /// user gave, for the error message.
-    pub(super) fn end(self, protocol: &Protocol, addresses: &str) {
+    pub(super) fn send_answer(self, protocol: &Protocol, addresses: &str) {
         let result = if self.has_map(protocol) {
             Ok(protocol.slot_map().expect("one was answered"))
         } else if is_wrong_cluster(protocol) {

@@ -17,7 +17,7 @@
 //! Invariants:
 //! * Commands pass through both queues in the order in which they were submitted.
 //! * The commands in flight here are exactly those in flight in the protocol. A command that times out in flight keeps
-//!   its position. Its call also receives the final outcome, unless `on_pending` has already failed the call.
+//!   its position. Its call also receives the final outcome, unless `on_overdue` has already failed the call.
 //! * The protocol is asked to close a session only when no command is waiting.
 
 use super::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
@@ -235,7 +235,7 @@ impl SessionCalls {
     ///
     /// # Panics
     /// Panics if the command is not the oldest in flight.
-    pub(super) fn on_decided(
+    pub(super) fn on_completed(
         &mut self,
         sequence: SequenceNumber,
         fate: Fate,
@@ -269,7 +269,7 @@ impl SessionCalls {
     ///
     /// A `refusal` means that the protocol has abandoned the command, because the group lacks disk space or memory. The
     /// call then fails with `NotSent`, and only the sequence number stays in flight.
-    pub(super) fn on_pending(
+    pub(super) fn on_overdue(
         &mut self,
         sequence: SequenceNumber,
         why: String,
@@ -329,7 +329,7 @@ impl SessionCalls {
     }
 
     /// Registers a call that waits for the end of the session.
-    pub(super) fn await_end(&mut self, deadline_ns: u64, answer: AnswerSender<Result<()>>) {
+    pub(super) fn add_close_waiter(&mut self, deadline_ns: u64, answer: AnswerSender<Result<()>>) {
         self.close_waiters.push(CloseWaiter {
             deadline_ns,
             answer,

@@ -35,7 +35,7 @@ struct LookupResults {
 /// The dials that wait for an address, and the last known addresses of each name.
 #[derive(Debug)]
 pub(crate) struct Dialer {
-    look_up: Resolver,
+    resolver: Resolver,
     /// The last known addresses of each name.
     known: BTreeMap<String, Vec<SocketAddr>>,
     /// The names for which a lookup is in progress.
@@ -51,9 +51,9 @@ pub(crate) struct Dialer {
 pub(crate) type ResolvedDial = (ConnectionId, Result<SocketAddr, String>);
 
 impl Dialer {
-    pub(crate) fn new(look_up: Resolver) -> Self {
+    pub(crate) fn new(resolver: Resolver) -> Self {
         Self {
-            look_up,
+            resolver,
             known: BTreeMap::new(),
             resolving: BTreeSet::new(),
             results: Arc::default(),
@@ -121,12 +121,12 @@ impl Dialer {
         if !self.resolving.insert(name.to_owned()) {
             return;
         }
-        let (look_up, results) = (self.look_up, Arc::clone(&self.results));
+        let (resolver, results) = (self.resolver, Arc::clone(&self.results));
         let owned_name = name.to_owned();
         let started = thread::Builder::new()
             .name("resolver".to_owned())
             .spawn(move || {
-                let result = look_up(&owned_name);
+                let result = resolver(&owned_name);
                 publish_result(&results, owned_name, result);
             });
         if let Err(error) = started {

@@ -101,7 +101,7 @@ impl Driver {
     /// Fails if the kernel cannot create an epoll instance, an eventfd or a timer.
     pub fn new(mut protocol: Protocol) -> io::Result<Self> {
         protocol.on_time(now_ns());
-        protocol.complete_tls(None);
+        protocol.choose_tls(None);
         let poll = Poll::new()?;
         let poll_waker = PollWaker(mio::Waker::new(poll.registry(), WAKER)?);
         Ok(Self {

@@ -15,7 +15,7 @@ use margay_types::ClientId;
 ///
 /// # Errors
 /// Returns `NotReached` if the list is empty, an address is invalid, or the kernel returns no random bytes.
-pub(crate) fn start(
+pub(crate) fn new_protocol(
     name: Option<&str>,
     tls: Option<&Tls>,
     endpoints: &[String],
@@ -32,14 +32,14 @@ pub(crate) fn start(
     let names = names.collect::<Result<Vec<String>, ClientError>>()?;
     let (client, seed) = random_id_and_seed().map_err(|error| not_reached(endpoints, &error))?;
     let mut protocol = Protocol::new(options, names, client, seed);
-    protocol.complete_tls(tls);
+    protocol.choose_tls(tls);
     if let Some(name) = name {
         protocol.expect_cluster(name);
     }
     Ok(protocol)
 }
 
-/// Splits a list of addresses at its commas. `start` checks each address.
+/// Splits a list of addresses at its commas. `new_protocol` checks each address.
 pub(crate) fn split_addresses(addresses: &str) -> Vec<String> {
     let addresses = addresses.split(',');
     addresses.map(|address| address.trim().to_owned()).collect()

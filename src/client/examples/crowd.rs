@@ -104,7 +104,7 @@ impl Crowd {
 ///
 /// Each session writes an even key `k`, and watches the key `k + beside`. With `beside` 0, each put causes an event.
 /// With `beside` 1, no put causes an event, but the map still has the same number of watches to search.
-fn puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
+fn run_puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
     let mut crowd = Crowd::open(group, 64)?;
     for at in 0..64_usize {
         crowd.submit::<Map, _>(
@@ -155,9 +155,9 @@ fn puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
     Ok(per_second)
 }
 
-/// Runs the load `timers`. Returns the milliseconds from the common deadline of the lock requests until the client has
-/// received the events of all of them.
-fn timers(group: GroupId, count: u64) -> Result<u64> {
+/// Runs the load `timers`. Returns the milliseconds from the common deadline of the lock requests until the client
+/// has received the events of all of them.
+fn run_timers(group: GroupId, count: u64) -> Result<u64> {
     let mut crowd = Crowd::open(group, count / 500 + 1)?;
     let (name, due_ns) = (&now_ns().to_string(), now_ns() + 10 * SECOND_NS);
     for (submitted, at) in (0..=count).zip((0..crowd.sessions.len()).cycle()) {
@@ -186,9 +186,9 @@ fn main() -> Result<()> {
         number.parse::<std::num::NonZeroU64>()?.get(),
     );
     let figure = match what.as_str() {
-        "puts" => puts(group, number, 1)?,
-        "events" => puts(group, number, 0)?,
-        "timers" => timers(group, number)?,
+        "puts" => run_puts(group, number, 1)?,
+        "events" => run_puts(group, number, 0)?,
+        "timers" => run_timers(group, number)?,
         "sessions" => Crowd::open(group, number)?.sessions.len() as u64,
         other => return Err(format!("there is no load called {other}").into()),
     };

@@ -38,7 +38,7 @@ public_calls!(
         /// * After `NoOutput` or `BadAnswer`, the command was applied, but its output is lost.
         /// * After any other error, the command was not applied and never will be.
         pub async fn call<C: Command<M>>(&self, command: &C) -> Result<C::Output, ClientError> {
-            self.fate_with(command, || ExtraAnswer::Nothing)
+            self.run_typed(command, || ExtraAnswer::Nothing)
                 .await
                 .into_result()
         }
@@ -46,7 +46,7 @@ public_calls!(
         /// Runs a command like `call`, and returns its outcome. If there is no output, the outcome says whether the
         /// command was applied, as far as that is known. The caller can then decide whether to run the command again.
         pub async fn fate<C: Command<M>>(&self, command: &C) -> Fate<C::Output> {
-            self.fate_with(command, || ExtraAnswer::Nothing).await
+            self.run_typed(command, || ExtraAnswer::Nothing).await
         }
 
         /// Runs a command at the consistency level `Linearizable`: the call also waits until the command's events have
@@ -63,7 +63,7 @@ public_calls!(
         ) -> Result<Delivered<C::Output>, ClientError> {
             let mut receipt = None;
             let output = self
-                .fate_with(
+                .run_typed(
                     command,
                     ExtraAnswer::per_attempt(ExtraAnswer::Receipt, &mut receipt),
                 )
@@ -102,7 +102,7 @@ public_calls!(
         ) -> Result<(C::Output, Events<M::Event>), ClientError> {
             let mut reader = None;
             let fate = self
-                .fate_with(
+                .run_typed(
                     command,
                     ExtraAnswer::per_attempt(ExtraAnswer::Events, &mut reader),
                 )
@@ -191,7 +191,7 @@ public_calls!(
             query: &Q,
             level: QueryLevel,
         ) -> Result<Answered<M, Q>, ClientError> {
-            let reply = self.reply_in(None, Q::OPERATION, level, encoded(query)?);
+            let reply = self.query_in(None, Q::OPERATION, level, encoded(query)?);
             reply.await.map(Answered::new)
         }
 
@@ -234,7 +234,7 @@ public_calls!(
         ) -> Fate<Delivered<Reply>> {
             let mut receipt = None;
             let extra_answer = || until.extra_answer(&mut receipt);
-            let fate = self.fate_of(operation, || Ok(bytes.to_vec()), extra_answer);
+            let fate = self.run_encoded(operation, || Ok(bytes.to_vec()), extra_answer);
             let fate = fate.await;
             delivered(fate, receipt)
         }
@@ -243,18 +243,18 @@ public_calls!(
 
 impl<M: Machine> Session<M> {
     /// Runs a typed command, and decodes its output. `extra` selects what the driver reports besides the output.
-    async fn fate_with<C: Command<M>>(
+    async fn run_typed<C: Command<M>>(
         &self,
         command: &C,
         extra: impl FnMut() -> ExtraAnswer,
     ) -> Fate<C::Output> {
-        let fate = self.fate_of(C::OPERATION, || encoded(command), extra);
+        let fate = self.run_encoded(C::OPERATION, || encoded(command), extra);
         fate.await.decoded()
     }
 
     /// Sends a command and returns its outcome. If the shared session has ended before the command was sent, retries in
     /// a new session. Sending consumes the bytes, so `encode` is called for each attempt.
-    async fn fate_of(
+    async fn run_encoded(
         &self,
         operation: OperationId,
         encode: impl Fn() -> Result<Vec<u8>, ClientError>,
@@ -293,7 +293,7 @@ impl<M: Machine> Session<M> {
     }
 
     /// Sends a query in `session`, or without a session if that is `None`. Does not retry in a new session.
-    pub(super) async fn reply_in(
+    pub(super) async fn query_in(
         &self,
         session: Option<SessionKey>,
         operation: OperationId,

@@ -6,7 +6,7 @@ use super::sending::DriverClient;
 use super::session::Session;
 use super::sessions::Sessions;
 use super::waits::{awaitable, public_calls};
-use crate::calls::lookups::{StampCache, machine_of, slots_of};
+use crate::calls::lookups::{StampCache, fetch_machine, fetch_slots};
 use crate::calls::status::ClientState;
 use crate::drivers::start::split_addresses;
 use crate::encoded::{AnyMachine, MachineNames};
@@ -155,7 +155,7 @@ public_calls!(
         /// [`Machine::NAME`]). Returns `NotReached` if no node answered in time.
         pub async fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
             let known = awaitable(self.driver.slot_map(name)).await?;
-            let slots = slots_of::<M>(&self.driver, &known, name).await?;
+            let slots = fetch_slots::<M>(&self.driver, &known, name).await?;
             Ok(Keyspace::new(self.clone(), slots))
         }
 
@@ -166,7 +166,7 @@ public_calls!(
         /// See [`Self::keyspace`]. Also returns `NoKeyspace`, with an explanation, if the keyspace is spread over
         /// several groups.
         pub async fn session<M: Machine>(&self, keyspace: &str) -> Result<Session<M>, ClientError> {
-            awaitable(self.keyspace(keyspace)).await?.only(keyspace)
+            awaitable(self.keyspace(keyspace)).await?.only_session(keyspace)
         }
 
         /// Finds a keyspace, whichever state machine it runs. Also returns the names of that machine.
@@ -178,7 +178,7 @@ public_calls!(
             name: &str,
         ) -> Result<(Keyspace<AnyMachine>, MachineNames), ClientError> {
             let known = awaitable(self.driver.slot_map(name)).await?;
-            let (slots, names) = machine_of(self.driver(), &known, name).await?;
+            let (slots, names) = fetch_machine(self.driver(), &known, name).await?;
             Ok((Keyspace::new(self.clone(), slots), names))
         }
     }

@@ -9,7 +9,7 @@
 
 use super::client::Client;
 use super::session::Session;
-use crate::error::{ClientError, spread};
+use crate::error::{ClientError, spread_error};
 use core::fmt;
 use core::marker::PhantomData;
 use margay_machine::Machine;
@@ -90,11 +90,11 @@ impl<M: Machine> Keyspace<M> {
 
     /// Returns the shared session of the keyspace's only group, or fails if there are several groups. `name` names the
     /// keyspace in that error.
-    pub(super) fn only(&self, name: &str) -> Result<Session<M>, ClientError> {
+    pub(super) fn only_session(&self, name: &str) -> Result<Session<M>, ClientError> {
         let mut sessions = self.sessions();
         let first = sessions.next();
         let only = first.filter(|_| sessions.next().is_none());
-        only.ok_or_else(|| spread(name))
+        only.ok_or_else(|| spread_error(name))
     }
 
     /// Returns a handle to the same keyspace whose calls wait for at most `timeout`.
@@ -110,7 +110,7 @@ impl<M: Machine> Keyspace<M> {
 impl Keyspace<Kv> {
     /// Returns the shared session of the only group of this `kv` keyspace. Fails if the keyspace has several groups,
     /// because the revisions and leases of `kv` are valid only within one group.
-    pub(super) fn store(&self) -> Result<Session<Kv>, ClientError> {
-        self.only("with the machine kv")
+    pub(super) fn store_session(&self) -> Result<Session<Kv>, ClientError> {
+        self.only_session("with the machine kv")
     }
 }

@@ -41,7 +41,7 @@ pub(super) struct KvWatchTask {
     sender: UpdateSender,
     /// The revision up to which all changes were sent to the watcher. `None` until the initial values are sent, if the
     /// watch starts with `Start::PresentValues`.
-    known: Option<u64>,
+    sent_revision: Option<u64>,
 }
 
 /// A session that receives an event when the store reaches a new revision.
@@ -61,17 +61,17 @@ impl KvWatchTask {
         start: Start,
     ) -> Result<UpdateReceiver, WatchError> {
         let (keys, listener) = (encoded(&keys)?, Listener::open(&shared).await?);
-        let known = match start {
+        let sent_revision = match start {
             Start::Now => Some(listener.store_revision),
             Start::PresentValues => None,
-            Start::After(revision) => Some(listener.check(revision).await?),
+            Start::After(revision) => Some(listener.validate_start(revision).await?),
         };
-        let (updates, sender) = UpdateReceiver::after(known.unwrap_or(0));
+        let (updates, sender) = UpdateReceiver::channel_after(sent_revision.unwrap_or(0));
         let follower = Self {
             shared,
             keys,
             sender,
-            known,
+            sent_revision,
         };
         spawn(
             "margay-watch",
@@ -106,11 +106,11 @@ impl KvWatchTask {
 
     /// Follows the store in one session. Returns when that session is suspended or ends, or when an error occurs.
     async fn follow(&mut self, mut listener: Listener) -> Result<Interruption, WatchError> {
-        let mut known = match self.known {
-            Some(known) => known,
+        let mut sent_revision = match self.sent_revision {
+            Some(sent_revision) => sent_revision,
             None => self.send_present_values(&listener).await?,
         };
-        known = self.send_changes(&listener, known).await?;
+        sent_revision = self.send_changes(&listener, sent_revision).await?;
         let status = listener.session.own.status.clone();
         self.sender.on_caught_up(status);
         loop {
@@ -122,7 +122,7 @@ impl KvWatchTask {
             });
             let next = next.await.unwrap_or(Ok(Some(Err(EventError::TimedOut))))?;
             match next.unwrap_or(Err(EventError::SessionEnded(Refusal::SessionClosed))) {
-                Ok(Moved(revision)) if revision <= known => continue,
+                Ok(Moved(revision)) if revision <= sent_revision => continue,
                 Ok(Moved(revision)) => listener.store_revision = revision,
                 Err(EventError::Suspended) => return Ok(Interruption::Suspended),
                 Err(EventError::SessionEnded(Refusal::NotFound)) => {
@@ -132,7 +132,7 @@ impl KvWatchTask {
                 // An event may have been missed, so read the history in any case.
                 Err(_) => {}
             }
-            known = self.send_changes(&listener, known).await?;
+            sent_revision = self.send_changes(&listener, sent_revision).await?;
         }
     }
 
@@ -142,7 +142,7 @@ impl KvWatchTask {
         let (mut values, mut at, mut from) = (Vec::new(), At::Now, Vec::new());
         let revision = loop {
             self.await_capacity().await?;
-            let mut range = Range::new(keys_of(&self.keys));
+            let mut range = Range::new(decode_keys(&self.keys));
             (range.at, range.from) = (at, &from);
             let answer = listener.ask(&range, QueryLevel::Sequential).await?;
             let page = answer.value()?.map_err(watch_error)?;
@@ -156,14 +156,18 @@ impl KvWatchTask {
         };
         let update = (!values.is_empty()).then_some(Update::Changed(values));
         self.sender.advance(revision, update);
-        self.known = Some(revision);
+        self.sent_revision = Some(revision);
         Ok(revision)
     }
 
-    /// Sends the changes after the revision `known`, at least up to the revision that the store has now. Returns the
-    /// last revision that is covered.
-    async fn send_changes(&mut self, listener: &Listener, known: u64) -> Result<u64, WatchError> {
-        let mut query = Changes::new(keys_of(&self.keys), Position::after(known));
+    /// Sends the changes after the revision `sent_revision`, at least up to the revision that the store has now.
+    /// Returns the last revision that is covered.
+    async fn send_changes(
+        &mut self,
+        listener: &Listener,
+        sent_revision: u64,
+    ) -> Result<u64, WatchError> {
+        let mut query = Changes::new(decode_keys(&self.keys), Position::after(sent_revision));
         let (mut level, mut goal, mut changes) = (QueryLevel::Sequential, None, Vec::new());
         loop {
             self.await_capacity().await?;
@@ -177,7 +181,7 @@ impl KvWatchTask {
             let rest = changes.split_off(changes.partition_point(|it| it.revision <= through));
             send_by_revision(&self.sender, core::mem::replace(&mut changes, rest));
             self.sender.advance(through, None);
-            self.known = Some(through);
+            self.sent_revision = Some(through);
             if through >= *goal.get_or_insert(page.revision.max(listener.store_revision)) {
                 return Ok(through);
             }
@@ -215,7 +219,7 @@ impl Listener {
     /// Returns `revision` if a watch may start after it. Fails if it lies in the future, or if later changes were
     /// compacted. The store keeps compacted history for a short grace period, but that is meant only for running
     /// watches.
-    async fn check(&self, revision: u64) -> Result<u64, WatchError> {
+    async fn validate_start(&self, revision: u64) -> Result<u64, WatchError> {
         let answer = awaitable(self.session.ask(&Status, QueryLevel::Sequential)).await?;
         let status = answer.value()?;
         if revision > status.revision {
@@ -277,7 +281,7 @@ fn send_by_revision(sender: &UpdateSender, changes: Vec<Change>) {
     }
 }
 
-fn keys_of(bytes: &[u8]) -> Keys<'_> {
+fn decode_keys(bytes: &[u8]) -> Keys<'_> {
     Keys::decode(bytes).expect("the follower has encoded them")
 }
 

@@ -58,7 +58,7 @@ public_calls!(
             keys: Keys<'_>,
             start: Start,
         ) -> Result<KvWatcher, WatchError> {
-            let updates = KvWatchTask::begin(self.store()?, keys, start).await?;
+            let updates = KvWatchTask::begin(self.store_session()?, keys, start).await?;
             Ok(KvWatcher { updates })
         }
     }

@@ -79,7 +79,7 @@ enum RenewerAction {
     Renew,
     Revoke,
     /// The renewer only has to stop, because `release` has already revoked the lease.
-    Nothing,
+    Stop,
 }
 
 public_calls!(
@@ -94,9 +94,9 @@ public_calls!(
         /// Returns `Refused` if the store refuses the lease, and `Call` if a request is not answered within the timeout
         /// of this handle. Returns `Lost` if the answer took almost the whole `ttl`.
         pub async fn grant_lease(&self, ttl: Duration) -> Result<LeaseGuard, LeaseError> {
-            let shared = self.store()?;
+            let shared = self.store_session()?;
             let seconds = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
-            let session = open(&shared, shared.client.driver().deadline_ns()).await?;
+            let session = open_renewal_session(&shared, shared.client.driver().deadline_ns()).await?;
             let sent_ns = now_ns();
             let lease = call(&session, Grant::new(seconds)).await??;
             let held = HeldLease {
@@ -126,7 +126,7 @@ public_calls!(
         pub async fn release(self) -> Result<(), LeaseError> {
             self.check()?;
             let revoked = self.held.revoke().await?;
-            self.held.action.change(|action| *action = RenewerAction::Nothing);
+            self.held.action.change(|action| *action = RenewerAction::Stop);
             Ok(revoked.map(drop).map_err(|_| LeaseLoss::Ended)?)
         }
     }
@@ -221,7 +221,7 @@ impl HeldLease {
     async fn renew(&self, session: &mut OwnSession<Kv>) -> Result<bool, ClientError> {
         let until_ns = self.validity.value().loss_ns();
         if matches!(session.state(), SessionState::Ended(_)) {
-            *session = open(&self.shared, until_ns).await?;
+            *session = open_renewal_session(&self.shared, until_ns).await?;
         }
         let (timed_session, renew) = (session.within(left(until_ns)), Renew(vec![self.id]));
         let renewed = awaitable(timed_session.call(&renew)).await?;
@@ -253,7 +253,10 @@ where
 
 /// Opens a separate session for the renewals. In the shared session, a renewal would wait behind the program's other
 /// commands.
-async fn open(shared: &Session<Kv>, until_ns: u64) -> Result<OwnSession<Kv>, ClientError> {
+async fn open_renewal_session(
+    shared: &Session<Kv>,
+    until_ns: u64,
+) -> Result<OwnSession<Kv>, ClientError> {
     let client = shared.client.read_at(ReadAt::Leader).within(left(until_ns));
     awaitable(Session::new(client, shared.group).open()).await
 }

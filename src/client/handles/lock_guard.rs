@@ -38,7 +38,7 @@ pub struct LockRequest {
     until_ns: u64,
     /// The deadline for the group's answer to `Acquire`, which says whether the request is granted or queued. It
     /// follows from the timeout of the handle.
-    answer_ns: u64,
+    answer_deadline_ns: u64,
 }
 
 /// A lock that was granted. Dropping the guard releases the lock, also during a panic.
@@ -148,14 +148,14 @@ impl LockRequest {
         wait: Option<Duration>,
     ) -> Result<Self, LockError> {
         let until_ns = deadline_after(wait.unwrap_or(Duration::MAX));
-        let answer_ns = shared.client.driver().deadline_ns();
+        let answer_deadline_ns = shared.client.driver().deadline_ns();
         let client = shared.client.read_at(ReadAt::Leader);
         let client = client.renewing(Renewal::Eager);
         let client = client.on_overflow(Overflow::LoseOldest);
         let session = awaitable(Session::new(client, shared.group).open()).await?;
         // The group enforces the deadline too, so that a paused process is not granted a lock that it no longer wants.
         let wait = wait.map(|_| left(until_ns));
-        let timed_session = session.within(left(answer_ns));
+        let timed_session = session.within(left(answer_deadline_ns));
         let (acquired, events) =
             awaitable(timed_session.call_and_listen(&Acquire { name, wait })).await?;
         let (fence, events) = match acquired {
@@ -169,7 +169,7 @@ impl LockRequest {
             fence,
             events,
             until_ns,
-            answer_ns,
+            answer_deadline_ns,
         })
     }
 
@@ -192,7 +192,7 @@ public_calls!(
                 match awaitable(events.next_within(left(self.until_ns))).await {
                     Ok(outcome) if outcome.is_granted => break,
                     Ok(_) | Err(EventError::TimedOut) => return Err(LockError::Taken),
-                    Err(EventError::SessionEnded(why)) => return Err(ended(why)),
+                    Err(EventError::SessionEnded(why)) => return Err(session_ended_error(why)),
                     // Keep waiting. The session gets only one event, and an overflow never drops the newest event.
                     Err(EventError::Suspended | EventError::Resumed | EventError::Lost(_)) => {}
                     Err(error @ (EventError::Undecodable(_) | EventError::Call(_))) => {
@@ -204,10 +204,10 @@ public_calls!(
             // until the session is known to be open.
             let status = &self.session.own.status;
             let known = status.until(|it| match (evaluate_lock(it, now_ns()).0, it.end) {
-                (_, Some(why)) => Some(Err(ended(why))),
+                (_, Some(why)) => Some(Err(session_ended_error(why))),
                 (state, None) => (state == LockState::Held).then_some(Ok(())),
             });
-            let known = waits::within(left(self.until_ns.max(self.answer_ns)), known).await;
+            let known = waits::within(left(self.until_ns.max(self.answer_deadline_ns)), known).await;
             known.unwrap_or(Err(LockLoss::Unconfirmed.into()))?;
             Ok(LockGuard {
                 session: self.session,
@@ -231,7 +231,7 @@ public_calls!(
             let closed = awaitable(self.session.clone().close()).await;
             match self.session.own.status.value().end {
                 None | Some(Refusal::SessionClosed) => Ok(closed?),
-                Some(why) => Err(ended(why)),
+                Some(why) => Err(session_ended_error(why)),
             }
         }
     }
@@ -322,7 +322,7 @@ const fn loss_of(state: LockState) -> Option<LockLoss> {
     }
 }
 
-const fn ended(why: Refusal) -> LockError {
+const fn session_ended_error(why: Refusal) -> LockError {
     LockError::Lost(LockLoss::SessionEnded(why))
 }
 

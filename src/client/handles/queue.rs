@@ -86,7 +86,7 @@ public_calls!(
             for group in self.sessions() {
                 let mut from = String::new();
                 loop {
-                    let page = page(&group, List::new(&from, u32::MAX)).await?;
+                    let page = fetch_page(&group, List::new(&from, u32::MAX)).await?;
                     let last_of_full = page.get(BATCH_ITEMS_MAX - 1);
                     let next = last_of_full.map(|last| format!("{}\0", last.name));
                     all.extend(page);
@@ -100,7 +100,7 @@ public_calls!(
     }
 );
 
-async fn page(group: &Session<Queues>, list: List<'_>) -> Result<Vec<Summary>, ClientError> {
+async fn fetch_page(group: &Session<Queues>, list: List<'_>) -> Result<Vec<Summary>, ClientError> {
     let answer = awaitable(group.read(&list, QueryLevel::Linearizable)).await?;
     answer.value()
 }
@@ -129,7 +129,7 @@ impl Queue {
 
     /// Runs a command that ends the leases of the items in `receipts`. A receipt identifies an item and its lease.
     /// Returns `LeaseEnded` if some of these leases had already ended.
-    async fn settle<C>(&self, command: &C, receipts: &[Receipt]) -> Result<(), QueueError>
+    async fn end_leases<C>(&self, command: &C, receipts: &[Receipt]) -> Result<(), QueueError>
     where
         C: Command<Queues, Output = Result<Vec<bool>, Refused>>,
     {
@@ -151,7 +151,7 @@ impl Queue {
     ) -> Result<(), QueueError> {
         let mut back = GiveBack::new(receipts);
         (back.delay, back.was_tried) = (delay.unwrap_or_default(), delay.is_some());
-        self.settle(&back, &back.receipts).await
+        self.end_leases(&back, &back.receipts).await
     }
 
     async fn purge_items(&self, dead: bool) -> Result<Option<u64>, ClientError> {
@@ -195,7 +195,7 @@ public_calls!(
             receipts: impl IntoIterator<Item = Receipt>,
         ) -> Result<(), QueueError> {
             let command = Acknowledge::new(receipts);
-            self.settle(&command, &command.receipts).await
+            self.end_leases(&command, &command.receipts).await
         }
 
         /// Returns leased items to the queue after a failed try. They can be taken again after `delay`, unless they
@@ -284,7 +284,7 @@ public_calls!(
         /// # Errors
         /// Fails if the queue's group does not answer.
         pub async fn summary(&self) -> Result<Option<Summary>, ClientError> {
-            let first = page(&self.shared, List::new(&self.name, 1)).await?.pop();
+            let first = fetch_page(&self.shared, List::new(&self.name, 1)).await?.pop();
             Ok(first.filter(|it| it.name == *self.name))
         }
 

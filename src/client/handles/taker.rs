@@ -29,7 +29,7 @@ use std::time::Duration;
 pub struct Taker {
     queue: Queue,
     /// Whether this taker takes dead items instead of waiting items.
-    dead: bool,
+    takes_dead: bool,
     /// The taker's session. The first request opens it, and a later request reopens it if it has ended.
     session: Option<OwnSession<Queues>>,
     /// When the last finished request of `take` was made. The requests of `ready` do not count.
@@ -87,8 +87,8 @@ public_calls!(
             }
             loop {
                 let waits = until.left().is_some();
-                self.begin(count.max(1), lease, waits);
-                let (taken, events) = self.finish().await.answer?;
+                self.start_attempt(count.max(1), lease, waits);
+                let (taken, events) = self.await_attempt().await.answer?;
                 if !taken.items.is_empty() {
                     return Ok(Some(taken));
                 }
@@ -149,10 +149,10 @@ impl Queue {
 }
 
 impl Taker {
-    fn new(queue: Queue, dead: bool) -> Self {
+    fn new(queue: Queue, takes_dead: bool) -> Self {
         Self {
             queue,
-            dead,
+            takes_dead,
             session: None,
             asked_ns: 0,
             attempt: Mutex::default(),
@@ -184,11 +184,11 @@ impl Taker {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn begin(&mut self, count: u32, lease: Duration, waits: bool) {
+    fn start_attempt(&mut self, count: u32, lease: Duration, waits: bool) {
         *self.attempt() = Some(Box::pin(self.request(count, lease, waits)));
     }
 
-    async fn finish(&mut self) -> AttemptResult {
+    async fn await_attempt(&mut self) -> AttemptResult {
         let result = self.attempt().as_mut().expect("it has begun").await;
         *self.attempt() = None;
         (self.session, self.asked_ns) = (result.session.clone(), result.asked_ns);
@@ -206,7 +206,7 @@ impl Taker {
             lease,
             answer,
             ..
-        } = self.finish().await;
+        } = self.await_attempt().await;
         let is_leased = now_ns() < reliable_until_ns(asked_ns, lease);
         match answer {
             Ok((taken, _)) => Ok(Some(taken).filter(|it| is_leased && !it.items.is_empty())),
@@ -223,10 +223,11 @@ impl Taker {
         lease: Duration,
         waits: bool,
     ) -> impl Future<Output = AttemptResult> + use<> {
-        let (queue, dead, mut session) = (self.queue.clone(), self.dead, self.session.clone());
+        let (queue, takes_dead, mut session) =
+            (self.queue.clone(), self.takes_dead, self.session.clone());
         async move {
             let mut take = Take::new(&queue.name, count, lease);
-            (take.dead, take.waits) = (dead, waits);
+            (take.dead, take.waits) = (takes_dead, waits);
             let asked_ns = now_ns();
             let answer = ask(&queue, &mut session, &take).await;
             AttemptResult {

@@ -48,7 +48,7 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
 
 impl UpdateReceiver {
     /// Creates the channel of a watch that starts after `revision`.
-    pub(crate) fn after(revision: u64) -> (Self, UpdateSender) {
+    pub(crate) fn channel_after(revision: u64) -> (Self, UpdateSender) {
         let state = Arc::new(Mutex::new(State {
             taken: revision,
             sent: revision,
@@ -168,7 +168,7 @@ impl UpdateSender {
         let mut state = lock(&self.0);
         state.follower_waker = Some(context.waker().clone());
         match state.has_ended {
-            true => Poll::Ready(closed()),
+            true => Poll::Ready(closed_error()),
             false => Poll::Pending,
         }
     }
@@ -178,11 +178,11 @@ impl Drop for UpdateSender {
     /// Ends the watch, so that the program does not wait forever. This matters only if the follower's runtime shuts
     /// down, because the follower otherwise runs until the watch has ended.
     fn drop(&mut self) {
-        self.fail(closed());
+        self.fail(closed_error());
     }
 }
 
-fn closed() -> WatchError {
+fn closed_error() -> WatchError {
     ClientError::Refused(Refusal::SessionClosed).into()
 }
 
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn the_revision_covers_only_what_the_program_has_taken() {
-        let (updates, sender) = UpdateReceiver::after(1);
+        let (updates, sender) = UpdateReceiver::channel_after(1);
         let context = Context::from_waker(Waker::noop());
         sender.advance(2, None);
         sender.advance(4, Some(Update::Changed(Vec::new())));
@@ -208,7 +208,7 @@ mod tests {
         drop(sender);
         assert_eq!(
             updates.poll_next(&context),
-            Poll::Ready(Some(Err(closed())))
+            Poll::Ready(Some(Err(closed_error())))
         );
         assert_eq!(updates.poll_next(&context), Poll::Ready(None));
     }

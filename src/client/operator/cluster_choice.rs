@@ -56,10 +56,10 @@ pub struct ChosenCluster {
 pub enum ChoiceError {
     /// The endpoints belong to different clusters, and either no name was expected or several of the clusters have the
     /// expected name. Correct the list of endpoints.
-    #[error("the nodes belong to different clusters: {}", listed(.0))]
+    #[error("the nodes belong to different clusters: {}", join_sightings(.0))]
     Several(Vec<Sighting>),
     /// Only clusters with other names than the expected one answered. Correct the name or the list of endpoints.
-    #[error("only other clusters answer: {}", listed(.0))]
+    #[error("only other clusters answer: {}", join_sightings(.0))]
     Others(Vec<Sighting>),
     /// A name was expected, but no member of any cluster answered.
     #[error(transparent)]
@@ -73,7 +73,7 @@ impl fmt::Display for Sighting {
     }
 }
 
-fn listed(sightings: &[Sighting]) -> String {
+fn join_sightings(sightings: &[Sighting]) -> String {
     let texts: Vec<String> = sightings.iter().map(Sighting::to_string).collect();
     texts.join(", ")
 }
@@ -135,7 +135,7 @@ fn identify_clusters(
         // counts as silent.
         let _ = thread::Builder::new()
             .name("sighting".to_owned())
-            .spawn(move || sender.send(Sighting::at(address, deadline)));
+            .spawn(move || sender.send(Sighting::probe(address, deadline)));
     }
     drop(sender);
     let address = endpoints.join(",");
@@ -165,7 +165,7 @@ fn identify_clusters(
 
 impl Sighting {
     /// Asks the node at `address` which cluster it belongs to.
-    fn at(address: String, deadline: Deadline) -> Result<Self, OperatorError> {
+    fn probe(address: String, deadline: Deadline) -> Result<Self, OperatorError> {
         match ask(&address, &NodeInfoRequest, deadline)?.formation {
             Formation::Member { cluster, name, .. } => Ok(Self {
                 address,

@@ -52,7 +52,7 @@ fn a_blank_node_does_not_speak_for_the_cluster() {
 fn while_a_leader_is_elected_the_cluster_is_asked_until_the_deadline() {
     let follower = ServerState {
         dead_leader: Some(dead_address()),
-        refuses: 5,
+        redirects_left: 5,
         ..ServerState::default()
     };
     let (address, memory) = serve_from(follower);
@@ -60,7 +60,13 @@ fn while_a_leader_is_elected_the_cluster_is_asked_until_the_deadline() {
         create(&[address], TIMEOUT),
         Ok(KeyspaceCreated::Existed(keyspace()))
     );
-    assert_eq!(memory.lock().expect("no server thread panics").refuses, 0);
+    assert_eq!(
+        memory
+            .lock()
+            .expect("no server thread panics")
+            .redirects_left,
+        0
+    );
 }
 
 #[test]
@@ -77,7 +83,7 @@ fn nodes_that_all_hang_are_late_and_nobody_waits_longer_for_them() {
 fn what_a_leader_took_with_it_stays_unknown() {
     let stepping_down = ServerState {
         steps_down: true,
-        refuses: u32::MAX,
+        redirects_left: u32::MAX,
         ..ServerState::default()
     };
     let endpoints = [serve_from(stepping_down).0];
@@ -108,7 +114,7 @@ fn an_order_that_was_not_confirmed_stays_unknown() {
     let endpoints = [true, false].map(|is_not_ready| {
         let memory = ServerState {
             is_not_ready,
-            refuses: u32::MAX,
+            redirects_left: u32::MAX,
             ..ServerState::default()
         };
         serve_from(memory).0
@@ -127,7 +133,7 @@ fn an_order_that_was_not_confirmed_stays_unknown() {
 #[test]
 fn a_cluster_without_a_leader_ends_as_not_applied() {
     let leaderless = ServerState {
-        refuses: u32::MAX,
+        redirects_left: u32::MAX,
         ..ServerState::default()
     };
     let endpoints = [serve_from(leaderless).0];

@@ -30,7 +30,7 @@ pub(super) struct Greeter<'a> {
     sender: Sender<GreetingResult>,
     receiver: Receiver<GreetingResult>,
     /// For each node of the list, whether a greeting is pending.
-    is_awaited: Vec<bool>,
+    is_pending: Vec<bool>,
 }
 
 /// The position of a node in the list, and either a connection to the node or the reason why the greeting failed.
@@ -53,12 +53,12 @@ impl<'a> Greeter<'a> {
             deadline,
             sender,
             receiver,
-            is_awaited: vec![false; endpoints.len()],
+            is_pending: vec![false; endpoints.len()],
         }
     }
 
     /// Starts a round, which greets the nodes in order and yields each result as it arrives.
-    pub(super) fn round(&mut self) -> Round<'_, 'a> {
+    pub(super) fn start_round(&mut self) -> Round<'_, 'a> {
         Round {
             greeter: self,
             next: 0,
@@ -67,7 +67,7 @@ impl<'a> Greeter<'a> {
     }
 
     fn greet(&mut self, position: usize) {
-        if std::mem::replace(&mut self.is_awaited[position], true) {
+        if std::mem::replace(&mut self.is_pending[position], true) {
             return;
         }
         let (address, deadline) = (self.endpoints[position].clone(), self.deadline);
@@ -88,9 +88,9 @@ impl<'a> Greeter<'a> {
     }
 
     /// Waits for the result of any pending greeting, for at most `timeout`.
-    fn take(&mut self, timeout: Duration) -> Option<GreetingResult> {
+    fn await_result(&mut self, timeout: Duration) -> Option<GreetingResult> {
         let result = self.receiver.recv_timeout(timeout).ok()?;
-        self.is_awaited[result.0] = false;
+        self.is_pending[result.0] = false;
         Some(result)
     }
 }
@@ -103,12 +103,12 @@ impl Iterator for Round<'_, '_> {
         while self.next < count {
             self.greeter.greet(self.next);
             self.next += 1;
-            if let Some(result) = self.greeter.take(NEXT_NODE_DELAY) {
+            if let Some(result) = self.greeter.await_result(NEXT_NODE_DELAY) {
                 self.has_answer |= result.1.is_ok();
                 return Some(result);
             }
         }
-        let position = self.greeter.is_awaited.iter().position(|it| *it)?;
+        let position = self.greeter.is_pending.iter().position(|it| *it)?;
         let left = self.greeter.deadline.left().unwrap_or_default();
         let timeout = if self.has_answer {
             left.min(NEXT_NODE_DELAY)
@@ -116,11 +116,11 @@ impl Iterator for Round<'_, '_> {
             // Wait a little beyond the deadline, so that the greeting's thread can report its own timeout.
             left + NEXT_NODE_DELAY
         };
-        let result = self.greeter.take(timeout);
+        let result = self.greeter.await_result(timeout);
         if result.is_none() && !self.has_answer {
             // The kernel rounds long socket timeouts up, so the thread may not have reported its timeout yet. Report
             // the timeout here instead.
-            self.greeter.is_awaited.fill(false);
+            self.greeter.is_pending.fill(false);
             let address = self.greeter.endpoints[position].clone();
             return Some((position, Err(OperatorError::TimedOut { address })));
         }
@@ -138,8 +138,8 @@ mod tests {
     fn a_greeting_that_outlasts_the_deadline_has_timed_out() {
         let endpoints = ["127.0.0.1:1".to_owned()];
         let mut greeter = Greeter::new(&endpoints, Deadline::after(Duration::ZERO));
-        greeter.is_awaited[0] = true;
-        let errors = Vec::from_iter(greeter.round().map(|(_, it)| it.err()));
+        greeter.is_pending[0] = true;
+        let errors = Vec::from_iter(greeter.start_round().map(|(_, it)| it.err()));
         let address = endpoints[0].clone();
         assert_eq!(errors, [Some(OperatorError::TimedOut { address })]);
     }

@@ -40,7 +40,7 @@ pub fn ask_leader<Q: Question>(
             };
             let is_settled = attempts.record_and_is_final(question.effect(), &error);
             if is_settled || !deadline.pause(PAUSE) {
-                return Err(attempts.conclude(error));
+                return Err(attempts.into_error(error));
             }
             if fresh.left().is_none() {
                 let read = ask_cluster(&addresses, &MapRequest, deadline.at_most(MAP_AGE_MAX));

@@ -109,7 +109,7 @@ impl Link {
             Checksums::default().add(&mut frame);
         }
         self.send(&frame)?;
-        self.answer::<Q>()
+        self.await_response::<Q>()
     }
 
     fn greet(&mut self) -> Result<(), OperatorError> {
@@ -170,7 +170,7 @@ impl Link {
             .map_err(|error| self.connection_error(&error))
     }
 
-    fn answer<Q: Question>(&mut self) -> Result<Q::Answer, OperatorError> {
+    fn await_response<Q: Question>(&mut self) -> Result<Q::Answer, OperatorError> {
         let mut splitter = Splitter::default();
         let mut piece = vec![0; READ_BUFFER_BYTES];
         loop {
@@ -184,13 +184,16 @@ impl Link {
                 let frame =
                     frame.map_err(|error| self.connection_error(&io::Error::other(error)))?;
                 if frame.kind == AnyKind::Response && frame.request == REQUEST {
-                    return self.read::<Q>(frame);
+                    return self.decode_response::<Q>(frame);
                 }
             }
         }
     }
 
-    fn read<Q: Question>(&self, frame: AnyFrame<'_>) -> Result<Q::Answer, OperatorError> {
+    fn decode_response<Q: Question>(
+        &self,
+        frame: AnyFrame<'_>,
+    ) -> Result<Q::Answer, OperatorError> {
         let response = response(frame.body).map_err(|error| self.decode_error(error))?;
         match response.answer {
             Answer::Done(output) => {

@@ -119,7 +119,7 @@ pub fn ask_cluster<Q: Question>(
         };
         let is_settled = attempts.record_and_is_final(question.effect(), &error);
         if is_settled || !deadline.pause(PAUSE) {
-            return Err(attempts.conclude(error));
+            return Err(attempts.into_error(error));
         }
     }
 }
@@ -152,7 +152,7 @@ impl FailedAttempts {
     }
 
     /// Returns the error to report: the first failure that left the outcome unknown, or else `last`.
-    pub(super) fn conclude(self, last: OperatorError) -> OperatorError {
+    pub(super) fn into_error(self, last: OperatorError) -> OperatorError {
         self.unknown.unwrap_or(last)
     }
 }
@@ -166,7 +166,7 @@ pub(super) fn ask_each_once<Q: Question>(
 ) -> Result<Q::Answer, OperatorError> {
     let frame = frame_of(question)?;
     let mut best_error = OperatorError::NoAddress;
-    for (_, result) in greeter.round() {
+    for (_, result) in greeter.start_round() {
         let error = match result.and_then(|link| ask_on(link, question, &frame, deadline)) {
             Ok(answer) => return Ok(answer),
             Err(error) if question.acts_while_not_ready() => as_unknown_outcome(error),

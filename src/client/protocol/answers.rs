@@ -38,7 +38,7 @@ use margay_wire::{Code, Refusal, WireError};
 
 /// The number of times in a row that a session resends immediately when the leader expects another sequence number.
 /// Further resends are delayed until the session has made progress.
-const REPEATS_AT_ONCE: u32 = 3;
+const IMMEDIATE_RESENDS_MAX: u32 = 3;
 
 /// The delay before a session rebinds after it has reached a deposed leader. A deposed leader learns of its successor
 /// within about this time, unless it is cut off from the other members.
@@ -136,7 +136,7 @@ impl Protocol {
                 }
                 // A refusal that decides the command's outcome is final, whatever the epoch. Any other refusal counts
                 // only if it answers the latest transmission of the command.
-                let is_decided = Reaction::to_refusal(&refusal) == Reaction::Complete;
+                let is_decided = Reaction::for_refusal(&refusal) == Reaction::Complete;
                 if is_decided {
                     session
                         .sequencer
@@ -170,7 +170,7 @@ impl Protocol {
             return;
         };
         session.seen = session.seen.max(head.index);
-        if !session.sequencer.is_oldest(sequence) || head.events > session.events_passed() {
+        if !session.sequencer.is_oldest(sequence) || head.events > session.events_delivered() {
             session.sequencer.on_done(sequence, head.index, output);
             session.sequencer.order_after_events(sequence, head.events);
             self.expect_events(key, head.events);
@@ -214,7 +214,7 @@ impl Protocol {
             && session.sequencer.blocks_later(sequence);
         // A skip cannot itself be skipped, so it is resent until it is accepted.
         let is_skip = !session.is_keyed() && session.sequencer.is_skipping(sequence);
-        let reaction = Reaction::to_refusal(&refusal);
+        let reaction = Reaction::for_refusal(&refusal);
         let must_repeat = is_skip && reaction == Reaction::Skip;
         match if must_repeat {
             Reaction::Wait
@@ -243,7 +243,7 @@ impl Protocol {
                 self.complete_due(key);
                 self.on_leader_capacity_freed(group);
             }
-            Reaction::Move => self.on_session_refused(key, refusal),
+            Reaction::Rebind => self.on_session_refused(key, refusal),
         }
     }
 
@@ -255,7 +255,7 @@ impl Protocol {
         };
         if next < session.sequencer.acknowledged_below() {
             // The node lacks commands that have already completed, so it is a deposed leader that has not noticed yet.
-            self.rebind_later(key, STALE_LEADER_PAUSE_NS);
+            self.unbind_and_retry(key, STALE_LEADER_PAUSE_NS);
             return;
         }
         if next > session.sequencer.next() {
@@ -264,7 +264,7 @@ impl Protocol {
         }
         session.sequencer.rewind(next);
         session.redirects += 1;
-        if session.redirects > REPEATS_AT_ONCE {
+        if session.redirects > IMMEDIATE_RESENDS_MAX {
             self.pause(key, 0);
         } else {
             session.begin_epoch();
@@ -307,14 +307,14 @@ impl Protocol {
         }
         if let Some(hint) = refusal.leader_hint() {
             self.follow_hint(group, hint, node);
-            self.rebind_later(key, 0);
+            self.unbind_and_retry(key, 0);
             return;
         }
         if refusal.code() == Code::UnknownGroup {
             self.on_group_absent(group, node);
         }
         let least_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
-        self.rebind_later(key, least_ns);
+        self.unbind_and_retry(key, least_ns);
     }
 
     fn on_bind_answer(
@@ -343,7 +343,7 @@ impl Protocol {
         let attached = client::attached(output)?;
         if attached.next < session.sequencer.acknowledged_below() {
             // The node lacks commands that have already completed, so it is a deposed leader that has not noticed yet.
-            self.rebind_later(key, STALE_LEADER_PAUSE_NS);
+            self.unbind_and_retry(key, STALE_LEADER_PAUSE_NS);
             return Ok(());
         }
         session.window = attached.window.min(u32::from(u16::MAX));
@@ -386,7 +386,7 @@ impl Protocol {
             // An earlier request opened the session, but its answer was lost, and the session has ended since. It never
             // had a command, so the client can simply open a new session.
             session.attempt += 1;
-            self.rebind_later(key, 0);
+            self.unbind_and_retry(key, 0);
             return;
         }
         let is_final = matches!(

@@ -28,7 +28,7 @@ use margay_wire::client::{Attach, Attached, Close, Command};
 
 /// The number of consecutive redirects that a session follows immediately. Further redirects are followed after a
 /// delay.
-const REDIRECTS_AT_ONCE: u32 = 2;
+const IMMEDIATE_REDIRECTS_MAX: u32 = 2;
 
 /// A binding or a connection that has lasted this long counts as a success, so its backoff is reset when it fails.
 /// Without this minimum, a connection that breaks on first use would be retried without growing delays.
@@ -59,14 +59,14 @@ impl Protocol {
         let Some(node) = self.router.target(group) else {
             self.want_newer_map();
             if self.router.map().is_some() {
-                self.rebind_later(key, 0);
+                self.unbind_and_retry(key, 0);
             }
             return;
         };
         let shard = self.router.shard(node, group);
         let lane = key.slot.wrapping_add(moves);
         let number = self.shard_link(node, shard, lane);
-        if let Some(connection) = self.ready(number) {
+        if let Some(connection) = self.ready_connection(number) {
             self.ask_to_bind(key, connection);
             return;
         }
@@ -77,7 +77,7 @@ impl Protocol {
             session.binding = Binding::Waiting;
             link.waiting.push(key);
         }
-        self.want_link(number);
+        self.ensure_dialed(number);
     }
 
     fn ask_to_bind(&mut self, key: SessionKey, connection: ConnectionId) {
@@ -95,7 +95,7 @@ impl Protocol {
         let number =
             RequestNumber::of_session(key, session, RequestKind::Bind, SequenceNumber::new(0))
                 .pack();
-        let (open, events_received) = (session.open(), session.events_received);
+        let (open, events_received) = (session.open_request(), session.events_received);
         let (client, group) = (session.client, session.group);
         let (identity, overflow) = (session.identity, session.overflow);
         if let (None, Some(renewals)) = (identity, &mut session.renewals) {
@@ -116,7 +116,7 @@ impl Protocol {
 
     /// Unbinds a session and looks for its leader again. The first few redirects are followed immediately, if
     /// `least_ns` is zero and there is a map. Otherwise the session backs off for at least `least_ns`.
-    pub(super) fn rebind_later(&mut self, key: SessionKey, least_ns: u64) {
+    pub(super) fn unbind_and_retry(&mut self, key: SessionKey, least_ns: u64) {
         let bounds = self.retry_bounds();
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -135,17 +135,22 @@ impl Protocol {
         // their earlier transmissions are ignored.
         session.sequencer.rewind_all();
         session.redirects += 1;
-        if session.redirects <= REDIRECTS_AT_ONCE && least_ns == 0 && self.router.map().is_some() {
+        if session.redirects <= IMMEDIATE_REDIRECTS_MAX
+            && least_ns == 0
+            && self.router.map().is_some()
+        {
             self.bind(key);
             return;
         }
-        let delay_ns = session.backoff.delay_ns(&mut self.random, bounds, least_ns);
+        let delay_ns = session
+            .backoff
+            .next_delay_ns(&mut self.random, bounds, least_ns);
         let due_ns = self.now_ns + delay_ns;
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));
         // If no leader is found for a long time, the map may be outdated. The leader may be a new member that the map
         // lacks, while the node that it replaced still answers this client.
-        if session.redirects > REDIRECTS_AT_ONCE && session.redirects.is_power_of_two() {
+        if session.redirects > IMMEDIATE_REDIRECTS_MAX && session.redirects.is_power_of_two() {
             self.want_map();
         }
     }
@@ -168,7 +173,7 @@ impl Protocol {
         } else {
             session.lane_offset = session.lane_offset.wrapping_add(1);
             session.redirects = 0;
-            self.rebind_later(key, 0);
+            self.unbind_and_retry(key, 0);
         }
     }
 
@@ -226,7 +231,9 @@ impl Protocol {
             return;
         };
         session.begin_epoch();
-        let delay_ns = session.backoff.delay_ns(&mut self.random, bounds, least_ns);
+        let delay_ns = session
+            .backoff
+            .next_delay_ns(&mut self.random, bounds, least_ns);
         let due_ns = self.now_ns + delay_ns;
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));

@@ -151,7 +151,7 @@ impl Completions {
         index: Index,
         output: &[u8],
     ) {
-        let bytes = self.keep(output);
+        let bytes = self.copy_to_buffer(output);
         self.records.push_back(Record::Output {
             session,
             sequence,
@@ -161,7 +161,7 @@ impl Completions {
     }
 
     pub(crate) fn push_answer(&mut self, query: QueryKey, index: Index, output: &[u8]) {
-        let bytes = self.keep(output);
+        let bytes = self.copy_to_buffer(output);
         self.records.push_back(Record::Answer {
             query,
             index,
@@ -176,7 +176,7 @@ impl Completions {
         index: Index,
         payload: &[u8],
     ) {
-        let bytes = self.keep(payload);
+        let bytes = self.copy_to_buffer(payload);
         self.records.push_back(Record::Event {
             session,
             number,
@@ -230,7 +230,7 @@ impl Completions {
         })
     }
 
-    fn keep(&mut self, bytes: &[u8]) -> BufferRange {
+    fn copy_to_buffer(&mut self, bytes: &[u8]) -> BufferRange {
         if self.records.is_empty() {
             self.buffer.clear();
         }

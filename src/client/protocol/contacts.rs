@@ -26,7 +26,7 @@ const CONTACTS_MIN: usize = 2;
 
 /// The interval at which the connections and the age of the map are checked. A client that exits before the first check
 /// makes no connection just to reach `CONTACTS_MIN`.
-pub(super) const CHECK_NS: u64 = 1_000_000_000;
+pub(super) const CHECK_INTERVAL_NS: u64 = 1_000_000_000;
 
 /// The age at which the map is requested again.
 const MAP_AGE_NS_MAX: u64 = 30_000_000_000;
@@ -93,10 +93,10 @@ impl Protocol {
 
     pub(super) fn on_contacts_timer(&mut self) {
         self.timers
-            .insert((self.now_ns + CHECK_NS, Timer::Contacts));
+            .insert((self.now_ns + CHECK_INTERVAL_NS, Timer::Contacts));
         let is_alone = self.nodes_with(Link::is_ready).len() < CONTACTS_MIN;
         if is_alone {
-            self.want_another_node();
+            self.dial_another_node();
         }
         let age_ns_max = match is_alone || self.maps.unconfirmed_since_ns.is_some() {
             true => DOUBTED_MAP_AGE_NS_MAX,
@@ -116,7 +116,7 @@ impl Protocol {
     }
 
     /// Dials the next node of the map that is neither connected nor being dialed.
-    pub(super) fn want_another_node(&mut self) {
+    pub(super) fn dial_another_node(&mut self) {
         let busy = self.nodes_with(|link| link.state != LinkState::Idle);
         let nodes = self.router.nodes();
         let positions = (1..=nodes.len()).map(|step| (self.maps.node_cursor + step) % nodes.len());
@@ -127,7 +127,7 @@ impl Protocol {
         self.maps.node_cursor = position;
         let shard = self.router.shard(node, GroupId::SYSTEM);
         let link = self.shard_link(node, shard, 0);
-        self.want_link(link);
+        self.ensure_dialed(link);
     }
 
     /// Returns the nodes of the map that have a link which satisfies `predicate`.

@@ -67,7 +67,7 @@ impl Protocol {
         for position in self.unmapped_endpoints() {
             let number = self.link_to(Target::Endpoint(position));
             if self.node_behind(&self.links[number as usize]).is_none() {
-                self.want_link(number);
+                self.ensure_dialed(number);
             }
         }
     }

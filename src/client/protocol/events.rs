@@ -151,7 +151,7 @@ impl Protocol {
             if let Some(hint) = refusal.leader_hint() {
                 self.follow_hint(session.group, hint, self.node_of(connection));
             }
-            self.rebind_later(key, 0);
+            self.unbind_and_retry(key, 0);
         }
     }
 
@@ -255,7 +255,7 @@ fn listen_request(
 
 /// Returns the kind of item that is next in the order shown in the header, or `None` if nothing can be delivered yet.
 fn next_delivery(session: &Session, stream: StreamState) -> Option<NextDelivery> {
-    let (passed, has_ended) = (session.events_passed(), stream == StreamState::Ended);
+    let (passed, has_ended) = (session.events_delivered(), stream == StreamState::Ended);
     let answered = session.sequencer.events_before_oldest();
     let query = session
         .inbox

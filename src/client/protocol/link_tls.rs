@@ -22,7 +22,7 @@ impl Protocol {
 
     /// Chooses the TLS configuration if the protocol has none yet: `tls` if given, and otherwise the default of the
     /// process.
-    pub(crate) fn complete_tls(&mut self, tls: Option<&Tls>) {
+    pub(crate) fn choose_tls(&mut self, tls: Option<&Tls>) {
         let own = self.tls.take().or_else(|| tls.cloned());
         self.tls = own.or_else(Tls::default_of_process);
     }
@@ -90,7 +90,7 @@ impl Protocol {
         if let Some(link) = self.link_mut(connection) {
             link.become_idle();
             link.plain_generation = link.generation + 1;
-            self.want_link(connection.link);
+            self.ensure_dialed(connection.link);
         }
     }
 }

@@ -79,7 +79,7 @@ impl Protocol {
         let Some(link) = self.link_mut(connection).filter(|_| goes_on) else {
             return;
         };
-        (link.state, link.greeted_ns) = (LinkState::Greeting, now_ns);
+        (link.state, link.hello_sent_ns) = (LinkState::Greeting, now_ns);
         self.write(connection, |out| out.extend_from_slice(&hello.encode()));
     }
 
@@ -100,12 +100,12 @@ impl Protocol {
             return;
         };
         if link.tls.is_none() {
-            link.asked_at_ns = None;
+            link.silent_since_ns = None;
             return self.on_plain(connection, bytes);
         }
         // TLS handshake records are no answer. Until the server's hello has arrived, the connection still counts as
         // silent.
-        link.asked_at_ns = link.asked_at_ns.filter(|_| !link.is_ready());
+        link.silent_since_ns = link.silent_since_ns.filter(|_| !link.is_ready());
         self.on_records(connection, bytes);
     }
 
@@ -192,7 +192,7 @@ impl Protocol {
                 self.bind(key);
             }
         }
-        self.ask_map();
+        self.request_map_if_wanted();
         self.send_waiting_queries();
         self.link(connection).is_some()
     }
@@ -246,7 +246,7 @@ impl Protocol {
     }
 
     /// Dials an idle link, or sets a timer if the link is still backing off.
-    pub(super) fn want_link(&mut self, number: u32) {
+    pub(super) fn ensure_dialed(&mut self, number: u32) {
         let Some(link) = self.links.get(number as usize) else {
             return;
         };
@@ -302,7 +302,7 @@ impl Protocol {
         }
         link.refused = None;
         link.become_idle();
-        link.retry_at_ns = now_ns + link.backoff.delay_ns(&mut self.random, bounds, 0);
+        link.retry_at_ns = now_ns + link.backoff.next_delay_ns(&mut self.random, bounds, 0);
         let (target, address_kind) = (link.target, link.address_kind);
         if !was_ready {
             link.address_kind = match address_kind {
@@ -338,7 +338,7 @@ impl Protocol {
             let session = self.sessions.get(key);
             let reads = session.is_some_and(|it| it.reading_on() == Some(connection));
             if session.is_some_and(|it| it.connection() == Some(connection)) {
-                self.rebind_later(key, 0);
+                self.unbind_and_retry(key, 0);
             }
             if reads {
                 self.leave_reader(key);
@@ -357,7 +357,7 @@ impl Protocol {
     pub(super) fn rebind_waiting(&mut self, waiting: Vec<SessionKey>) {
         for key in waiting {
             if self.is_waiting(key) {
-                self.rebind_later(key, 0);
+                self.unbind_and_retry(key, 0);
             }
         }
     }
@@ -389,7 +389,7 @@ impl Protocol {
     }
 
     /// Returns the id of a link's current connection, if the link is ready.
-    pub(super) fn ready(&self, number: u32) -> Option<ConnectionId> {
+    pub(super) fn ready_connection(&self, number: u32) -> Option<ConnectionId> {
         let link = self.links.get(number as usize)?;
         link.is_ready().then_some(ConnectionId {
             link: number,
@@ -425,7 +425,7 @@ impl Protocol {
         let Some(link) = self.link_mut(connection) else {
             return;
         };
-        link.asked_at_ns.get_or_insert(now_ns);
+        link.silent_since_ns.get_or_insert(now_ns);
         let was_armed = core::mem::replace(&mut link.is_silence_armed, true);
         if !was_armed {
             let due_ns = now_ns + self.options.silence_ns.min(PROBE_AFTER_NS);

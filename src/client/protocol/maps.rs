@@ -17,7 +17,7 @@
 //! client checks a node's cluster name before it requests that first map.
 
 use super::Protocol;
-use super::contacts::CHECK_NS;
+use super::contacts::CHECK_INTERVAL_NS;
 use super::request_number::{RequestKind, RequestNumber};
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::link::{LinkState, Target};
@@ -51,12 +51,12 @@ impl Protocol {
 
     /// Requests a newer map of the cluster. [`Self::map`] returns that map once it has arrived.
     pub fn refresh_map(&mut self) {
-        self.ask_for_map();
+        self.request_fresh_map();
     }
 
     /// Requests a newer map, and returns the number of the request, for use with [`Self::has_map`]. A request that is
     /// already in flight does not count, because its map may lack changes that the caller already knows of.
-    pub(crate) fn ask_for_map(&mut self) -> u64 {
+    pub(crate) fn request_fresh_map(&mut self) -> u64 {
         if self.maps.asked.is_some() {
             self.maps.is_wanted_again = true;
             return self.maps.asked_count + 1;
@@ -89,20 +89,20 @@ impl Protocol {
     /// outdated.
     pub(super) fn want_map(&mut self) {
         self.maps.is_wanted = true;
-        self.ask_map();
+        self.request_map_if_wanted();
     }
 
     /// Requests the map like `want_map`. If the client already has a map, also dials an endpoint, whose node may have a
     /// newer map. Called when the map is missing or lacks a group.
     pub(super) fn want_newer_map(&mut self) {
         if self.router.map().is_some() {
-            self.want_next_endpoint();
+            self.dial_next_endpoint();
         }
         self.want_map();
     }
 
     /// Sends the map request if a map is wanted, unless a request is in flight or the client is pausing.
-    pub(super) fn ask_map(&mut self) {
+    pub(super) fn request_map_if_wanted(&mut self) {
         if !self.maps.is_wanted
             || self.maps.asked.is_some()
             || self.maps.paused_until_ns > self.now_ns
@@ -113,11 +113,11 @@ impl Protocol {
         // one. Connections whose last map was unconfirmed come last. After a failure, more addresses are dialed too.
         let count = self.links.len();
         let in_turn = (0..count).map(|at| at.wrapping_add(self.endpoint_cursor) % count);
-        let ready = in_turn.filter_map(|number| self.ready(u32::try_from(number).ok()?));
+        let ready = in_turn.filter_map(|number| self.ready_connection(u32::try_from(number).ok()?));
         let ready = ready.min_by_key(|it| self.link(*it).map(|link| link.unconfirmed_map));
         if ready.is_none() || self.maps.backoff.failures() > 0 {
-            self.want_next_endpoint();
-            self.want_another_node();
+            self.dial_next_endpoint();
+            self.dial_another_node();
         }
         let Some(connection) = ready else {
             self.arm_map_timer(NEXT_ADDRESS_NS);
@@ -147,33 +147,33 @@ impl Protocol {
     }
 
     fn arm_map_timer(&mut self, time_ns: u64) {
-        self.maps.late_ns = self.now_ns + time_ns;
-        self.timers.insert((self.maps.late_ns, Timer::Map));
+        self.maps.timeout_at_ns = self.now_ns + time_ns;
+        self.timers.insert((self.maps.timeout_at_ns, Timer::Map));
     }
 
     /// Called when the pause before the next request has ended, or when no map has arrived in time. In the second case,
     /// moves on to another address or connection.
     pub(super) fn on_map_timer(&mut self) {
-        if self.maps.is_wanted && self.maps.late_ns <= self.now_ns {
+        if self.maps.is_wanted && self.maps.timeout_at_ns <= self.now_ns {
             self.endpoint_cursor += 1;
             if self.maps.asked.is_some() {
                 self.pause_map();
             }
         }
-        self.ask_map();
+        self.request_map_if_wanted();
     }
 
     /// Dials the endpoint at the cursor, unless it is already connected or being dialed.
-    fn want_next_endpoint(&mut self) {
+    fn dial_next_endpoint(&mut self) {
         let position = self.endpoint_cursor % self.endpoints.len();
         let link = self.link_to(Target::Endpoint(position));
-        self.want_link(link);
+        self.ensure_dialed(link);
     }
 
     /// Gives up the current map request, and sends the next request after a backoff delay.
     pub(super) fn pause_map(&mut self) {
         let bounds = self.retry_bounds();
-        let pause_ns = self.maps.backoff.delay_ns(&mut self.random, bounds, 0);
+        let pause_ns = self.maps.backoff.next_delay_ns(&mut self.random, bounds, 0);
         self.pause_map_for(pause_ns);
     }
 
@@ -181,7 +181,7 @@ impl Protocol {
         self.maps.asked = None;
         let due_ns = self.now_ns + pause_ns;
         self.maps.paused_until_ns = due_ns;
-        self.maps.late_ns = u64::MAX;
+        self.maps.timeout_at_ns = u64::MAX;
         self.timers.insert((due_ns, Timer::Map));
     }
 
@@ -237,7 +237,7 @@ impl Protocol {
         match self.router.map().map(|known| known.cluster) {
             None => {
                 self.timers
-                    .insert((self.now_ns + CHECK_NS, Timer::Contacts));
+                    .insert((self.now_ns + CHECK_INTERVAL_NS, Timer::Contacts));
             }
             // Once the client has a map, it names its cluster in the handshake of each new connection. A connection
             // that was made earlier had no such check, and may lead to another cluster.
@@ -268,15 +268,15 @@ impl Protocol {
         match self.maps.unconfirmed_since_ns {
             Some(since_ns) if now_ns - since_ns < CONFIRMED_MAP_TIMEOUT_NS => self.pause_map(),
             Some(_) | None if is_doubted => self.cross_check(),
-            Some(_) | None => self.end_search(),
+            Some(_) | None => self.accept_map(),
         }
         self.on_nodes_changed(&known);
         if is_unconfirmed {
-            self.want_next_endpoint();
-            self.want_another_node();
+            self.dial_next_endpoint();
+            self.dial_another_node();
         }
         self.on_map();
-        self.ask_map();
+        self.request_map_if_wanted();
     }
 
     /// Asks the other endpoints before the first map is accepted. Called if the node that sent the map lacks a
@@ -291,13 +291,13 @@ impl Protocol {
             .cross_check_until_ns
             .get_or_insert(self.now_ns + CROSS_CHECK_NS);
         if self.now_ns >= until_ns {
-            return self.end_search();
+            return self.accept_map();
         }
         let mut pauses_ns = Vec::new();
         for position in 0..self.endpoints.len() {
             let number = self.link_to(Target::Endpoint(position));
             if self.links[number as usize].generation == 0 {
-                self.want_link(number);
+                self.ensure_dialed(number);
             }
             let link = &self.links[number as usize];
             if link.unconfirmed_map == 0 && link.state != LinkState::Idle {
@@ -310,7 +310,7 @@ impl Protocol {
         }
         match pauses_ns.into_iter().min() {
             Some(pause_ns) => self.pause_map_for(pause_ns),
-            None => self.end_search(),
+            None => self.accept_map(),
         }
     }
 
@@ -322,7 +322,7 @@ impl Protocol {
     }
 
     /// Accepts the current map as the answer for the callers that wait for it.
-    fn end_search(&mut self) {
+    fn accept_map(&mut self) {
         self.maps.asked = None;
         self.maps.answered = self.maps.asked_count;
         self.maps.is_wanted = core::mem::take(&mut self.maps.is_wanted_again);

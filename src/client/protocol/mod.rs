@@ -124,7 +124,7 @@ pub struct Protocol {
     overload_queues: BTreeMap<GroupId, OverloadQueue>,
     queries: Queries,
     /// A counter with a random start, which spreads queries and reading sessions over the members of a group.
-    asked_count: usize,
+    spread_counter: usize,
     timers: BTreeSet<(u64, Timer)>,
     /// A lower bound of the deadlines of all commands and queries.
     deadline_ns: u64,
@@ -192,7 +192,7 @@ impl Protocol {
             sessions: Sessions::default(),
             overload_queues: BTreeMap::new(),
             queries: Queries::new(),
-            asked_count: start,
+            spread_counter: start,
             timers: BTreeSet::new(),
             deadline_ns: u64::MAX,
             dials: VecDeque::new(),
@@ -296,12 +296,12 @@ impl Protocol {
         let timeout_ms = self.options.session_timeout_ms;
         let session = Session::new(group, ClientId::new(bytes), timeout_ms);
         let read_at = Some(strategy.read_at).filter(|at| *at != ReadAt::Leader);
-        self.asked_count = self.asked_count.wrapping_add(read_at.is_some().into());
+        self.spread_counter = self.spread_counter.wrapping_add(read_at.is_some().into());
         // The answers to renewals also show whether a follower is behind with events.
         let renewal = strategy.renewal.or(read_at.map(|_| Renewal::Steady));
         let key = self.sessions.insert(Session {
             overflow: strategy.overflow,
-            reading: read_at.map(|at| Box::new(ReadBinding::new(at, self.asked_count))),
+            reading: read_at.map(|at| Box::new(ReadBinding::new(at, self.spread_counter))),
             renewals: renewal.map(|pace| Box::new(Renewals::new(pace))),
             ..session
         });

@@ -81,7 +81,7 @@ impl Protocol {
 
     /// Records the index of an answer to a request without a session. Such an answer has no recovery number, so the
     /// count of recoveries in the cluster's map is used.
-    pub(super) fn keep_answered(&mut self, group: GroupId, index: Index) {
+    pub(super) fn record_answer_index(&mut self, group: GroupId, index: Index) {
         let recovery = self.recovery_in_map(group);
         raise(&mut self.seen_elsewhere, group, (recovery, index));
     }

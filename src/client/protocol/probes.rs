@@ -24,7 +24,7 @@ use margay_wire::client::{Answer, Attach, Response};
 /// sooner.
 pub(super) const PROBE_AFTER_NS: u64 = 250_000_000;
 /// The pause between two probes is the duration of the silence so far, divided by this number.
-pub(super) const PROBE_PAUSE_SHARE: u64 = 8;
+pub(super) const PROBE_PAUSE_DIVISOR: u64 = 8;
 
 impl RequestNumber {
     /// Returns the request number of a probe. It reuses the layout of a query's number: the slot holds the number of
@@ -63,8 +63,8 @@ impl Protocol {
             return;
         };
         let link = self.shard_link(member, self.router.shard(member, group), 0);
-        let Some(connection) = self.ready(link) else {
-            return self.want_link(link);
+        let Some(connection) = self.ready_connection(link) else {
+            return self.ensure_dialed(link);
         };
         let probe = Attach {
             client: ClientId::ZERO,
@@ -132,7 +132,7 @@ impl Protocol {
             life: state.generation,
         };
         let is_silent = state
-            .asked_at_ns
+            .silent_since_ns
             .is_some_and(|it| now_ns - it >= PROBE_AFTER_NS);
         let leader = self.router.leader(group);
         if is_silent && leader.is_some() && leader != self.node_of(silent) {

@@ -284,9 +284,9 @@ impl Protocol {
     ) -> Option<ConnectionId> {
         let shard = self.router.shard(node, group);
         let link = self.shard_link(node, shard, slot);
-        let connection = self.ready(link);
+        let connection = self.ready_connection(link);
         if connection.is_none() {
-            self.want_link(link);
+            self.ensure_dialed(link);
         }
         connection
     }

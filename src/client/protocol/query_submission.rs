@@ -73,7 +73,7 @@ impl Protocol {
         let mut payload = self.queries.buffer();
         encode(&mut payload);
         let bytes = payload.len();
-        self.asked_count = self.asked_count.wrapping_add(1);
+        self.spread_counter = self.spread_counter.wrapping_add(1);
         let key = self.queries.insert(PendingQuery {
             session: question.session,
             group: question.group,
@@ -83,7 +83,7 @@ impl Protocol {
             operation: question.operation,
             payload,
             deadline_ns: question.deadline_ns,
-            turn: self.asked_count,
+            turn: self.spread_counter,
             sent_on: None,
             after_command: self.issued_before(question.session, question.level),
             passed_over: None,

@@ -17,11 +17,11 @@ pub(crate) enum Reaction {
     /// The outcome is final. Complete the command with the refusal.
     Complete,
     /// Look for the leader again, or end the session if the refusal says that it no longer exists.
-    Move,
+    Rebind,
 }
 
 impl Reaction {
-    pub(crate) const fn to_refusal(refusal: &Refusal) -> Self {
+    pub(crate) const fn for_refusal(refusal: &Refusal) -> Self {
         match refusal {
             Refusal::NotReady { .. }
             | Refusal::Overloaded { .. }
@@ -51,7 +51,7 @@ impl Reaction {
             | Refusal::OtherNode
             | Refusal::UnknownShard
             | Refusal::TooManyConnections
-            | Refusal::FrameTooSmall => Self::Move,
+            | Refusal::FrameTooSmall => Self::Rebind,
         }
     }
 }

@@ -97,7 +97,7 @@ impl Protocol {
         let bounds = self.options.retry_ns_min..AVOID_NS.max(self.options.retry_ns_max);
         let session = self.sessions.get_mut(key);
         if let Some(reading) = session.and_then(|it| it.reading.as_mut()) {
-            let delay_ns = reading.backoff.delay_ns(&mut self.random, bounds, 0);
+            let delay_ns = reading.backoff.next_delay_ns(&mut self.random, bounds, 0);
             self.check_reader_in(key, delay_ns);
         }
     }
@@ -136,7 +136,7 @@ impl Protocol {
             ReplicaChoice::Node(node, connection)
                 if Some(node) != own && self.supports(connection, Rules::READERS) =>
             {
-                self.ask_reader(key, connection);
+                self.attach_to_reader(key, connection);
             }
             ReplicaChoice::Dialing => self.seek_reader_later(key),
             ReplicaChoice::Node(..) | ReplicaChoice::None => {
@@ -145,12 +145,12 @@ impl Protocol {
             }
         }
         if self.reading(key).is_some_and(|it| it.holds_until_ns > 0) {
-            self.hold_queries(key);
+            self.arm_hold_timer(key);
         }
     }
 
     /// Sets the timer that ends the wait of the session's first queries for a read replica.
-    fn hold_queries(&mut self, key: SessionKey) {
+    fn arm_hold_timer(&mut self, key: SessionKey) {
         if let Some(due_ns) = self.reading(key).map(|it| it.holds_until_ns) {
             self.timers.insert((due_ns, Timer::Hold(key)));
         }
@@ -186,7 +186,7 @@ impl Protocol {
         for node in nodes {
             match self.connected_to(node, group, slot) {
                 Some(connection) => {
-                    let time_ns = self.link(connection).map(|link| link.greeting_ns);
+                    let time_ns = self.link(connection).map(|link| link.hello_rtt_ns);
                     let found = (time_ns, node, connection);
                     best = Some(best.map_or(found, |best| found.min(best)));
                 }
@@ -208,7 +208,7 @@ impl Protocol {
         }
     }
 
-    fn ask_reader(&mut self, key: SessionKey, connection: ConnectionId) {
+    fn attach_to_reader(&mut self, key: SessionKey, connection: ConnectionId) {
         let attach = self.attach_elsewhere(key);
         let (Some(attach), Some(session)) = (attach, self.sessions.get_mut(key)) else {
             return;

@@ -88,7 +88,7 @@ impl Protocol {
         let number = RequestNumber::of_session(key, session, RequestKind::KeepAlive, count).pack();
         // An older server does not know `Renew`, but repeating the open request confirms the session too. That costs a
         // log entry each time.
-        let (again, overflow) = (session.open(), session.overflow);
+        let (again, overflow) = (session.open_request(), session.overflow);
         let is_known = self.supports(connection, Rules::READERS);
         self.write(connection, |out| match is_known {
             true => renew.write(out, number),

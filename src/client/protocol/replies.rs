@@ -40,7 +40,7 @@ impl Protocol {
             (Answer::Done(output), None) => {
                 let (group, kind, read_at) = (query.group, query.kind, query.read_at);
                 if !matches!(kind, QueryKind::Identify(_)) {
-                    self.keep_answered(group, response.head.index);
+                    self.record_answer_index(group, response.head.index);
                 }
                 // To avoid the leader, the client must know it. Any member answers such a query without naming the
                 // leader, so the client looks it up in the cluster's map.
@@ -74,7 +74,7 @@ impl Protocol {
         session.answered = index;
         session.seen = session.seen.max(index);
         let is_early =
-            events > session.events_passed() || behind >= session.sequencer.acknowledged_below();
+            events > session.events_delivered() || behind >= session.sequencer.acknowledged_below();
         if !is_early && session.inbox.answers.is_empty() {
             return self.finish_query(key, index, output);
         }
@@ -147,7 +147,7 @@ impl Protocol {
                 .get(session)
                 .is_some_and(|session| session.connection() == Some(connection));
             if is_bound_there {
-                self.rebind_later(session, 0);
+                self.unbind_and_retry(session, 0);
             }
         }
         let least_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
@@ -169,7 +169,9 @@ impl Protocol {
         };
         query.sent_on = None;
         let is_first = query.backoff.failures() == 0;
-        let delay_ns = query.backoff.delay_ns(&mut self.random, bounds, least_ns);
+        let delay_ns = query
+            .backoff
+            .next_delay_ns(&mut self.random, bounds, least_ns);
         if is_first && least_ns == 0 {
             self.send_query(key);
             return;

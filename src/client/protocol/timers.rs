@@ -5,7 +5,7 @@
 
 use super::Protocol;
 use super::completion::Completion;
-use super::probes::{PROBE_AFTER_NS, PROBE_PAUSE_SHARE};
+use super::probes::{PROBE_AFTER_NS, PROBE_PAUSE_DIVISOR};
 use super::request_number::{RequestKind, RequestNumber};
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::session::Binding;
@@ -82,7 +82,7 @@ impl Protocol {
             || !self.queries.waiting.is_empty()
             || self.is_map_wanted();
         if is_wanted {
-            self.want_link(link);
+            self.ensure_dialed(link);
         }
     }
 
@@ -91,16 +91,16 @@ impl Protocol {
         let Some(link) = self.link_mut(connection) else {
             return;
         };
-        if now_ns - fires_ns > silence_ns / 2 && link.asked_at_ns.is_some() {
+        if now_ns - fires_ns > silence_ns / 2 && link.silent_since_ns.is_some() {
             // This timer is late, for example because the process was stopped. Bytes that arrived meanwhile have not
             // been read yet, so the silence is measured from now on.
-            link.asked_at_ns = Some(now_ns);
+            link.silent_since_ns = Some(now_ns);
         }
-        let Some(asked_at_ns) = link.asked_at_ns else {
+        let Some(asked_at_ns) = link.silent_since_ns else {
             // Bytes have arrived since the timer was set, but other answers may still be outstanding.
             let is_awaited = self.is_awaited(connection);
             if let Some(link) = self.link_mut(connection) {
-                link.asked_at_ns = is_awaited.then_some(now_ns);
+                link.silent_since_ns = is_awaited.then_some(now_ns);
                 link.is_silence_armed = is_awaited;
             }
             if is_awaited {
@@ -116,7 +116,7 @@ impl Protocol {
         let mut next_ns = PROBE_AFTER_NS;
         if silent_ns >= PROBE_AFTER_NS {
             self.probe(connection);
-            next_ns = silent_ns + silent_ns / PROBE_PAUSE_SHARE;
+            next_ns = silent_ns + silent_ns / PROBE_PAUSE_DIVISOR;
         }
         self.timers.insert((
             asked_at_ns + next_ns.min(silence_ns),

@@ -22,6 +22,6 @@ impl Session<AnyMachine> {
         level: QueryLevel,
     ) -> Result<Reply, ClientError> {
         let own = self.own.as_ref().map(|it| it.key);
-        wait(self.reply_in(own, operation, level, bytes.to_vec()))
+        wait(self.query_in(own, operation, level, bytes.to_vec()))
     }
 }

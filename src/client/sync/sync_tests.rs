@@ -92,7 +92,7 @@ fn a_session_that_has_ended_is_followed_by_another() -> Result<(), ClientError> 
     let (client, memory) = connected();
     let hits = client.keyspace::<Counter>("hits")?;
     assert_eq!(hits.of("a").call(&Add { by: 1 })?, 1);
-    memory.lock().expect("no panic").expires = 1;
+    memory.lock().expect("no panic").expiries_left = 1;
     assert_eq!(hits.of("a").call(&Add { by: 1 })?, 2);
     assert_eq!(memory.lock().expect("no panic").opened, 2);
     Ok(())

@@ -117,9 +117,9 @@ impl<L: GroupAccess> GroupWatchTask<L> {
             if let Some(why) = why
                 && self.send(Item::Interrupted(why)).await.is_ok()
             {
-                L::wait(REOPEN_DELAY, |context| self.sender.poll_over(context)).await;
+                L::wait(REOPEN_DELAY, |context| self.sender.poll_round_end(context)).await;
             }
-            match self.sender.join() {
+            match self.sender.join_round() {
                 Some(true) => self.known = Some(0),
                 Some(false) => {}
                 None => return,
@@ -223,13 +223,15 @@ impl<L: GroupAccess> GroupWatchTask<L> {
             match next {
                 Ok(change) => {
                     let version = change.version();
-                    let update = self.update_of(session, change, &mut prefetched).await?;
+                    let update = self
+                        .resolve_change(session, change, &mut prefetched)
+                        .await?;
                     self.deliver(update, Mark { history, version }).await?;
                 }
                 Err(EventError::TimedOut) if is_suspended => {}
                 Err(EventError::TimedOut | EventError::Resumed) => {
                     is_suspended = false;
-                    reached = Some(self.present_version(session).await?);
+                    reached = Some(self.query_version(session).await?);
                 }
                 Err(EventError::Suspended) => {
                     (is_suspended, reached) = (true, None);
@@ -258,13 +260,13 @@ impl<L: GroupAccess> GroupWatchTask<L> {
         let ended = Err(EventError::SessionEnded(Refusal::SessionClosed));
         match events.poll_next(context) {
             Poll::Ready(next) => Poll::Ready(Ok(next.unwrap_or(ended))),
-            Poll::Pending => self.sender.poll_over(context).map(Err),
+            Poll::Pending => self.sender.poll_round_end(context).map(Err),
         }
     }
 
     /// Returns the version that the group has reached. This uses a query, which needs no log entry and therefore also
     /// works when the disk is full.
-    async fn present_version(&self, session: &L::Session) -> Result<u64, ClientError> {
+    async fn query_version(&self, session: &L::Session) -> Result<u64, ClientError> {
         let probe = List {
             prefix: self.options.keys().key,
             after: None,
@@ -279,7 +281,7 @@ impl<L: GroupAccess> GroupWatchTask<L> {
     ///
     /// If the key has changed again meanwhile, returns `Superseded`, and stores the newer value in `prefetched` for its
     /// own event. Otherwise a key that changes constantly might never have any of its values delivered.
-    async fn update_of(
+    async fn resolve_change(
         &self,
         session: &L::Session,
         change: Change,

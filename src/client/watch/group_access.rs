@@ -4,7 +4,7 @@
 //! The blocking and the Tokio client both implement these calls, so the logic of a watch is written only once.
 
 use crate::calls::answered::Answered;
-use crate::calls::lookups::{RequestQueue, cluster_of, stamp_of};
+use crate::calls::lookups::{RequestQueue, fetch_cluster_id, fetch_stamp};
 use crate::calls::mailbox::EventReader;
 use crate::clock::now_ns;
 use crate::error::ClientError;
@@ -33,8 +33,8 @@ impl History {
         recovery: u32,
     ) -> Result<Self, ClientError> {
         Ok(Self {
-            cluster: cluster_of(queue).await?,
-            stamp: stamp_of(queue, group).await?,
+            cluster: fetch_cluster_id(queue).await?,
+            stamp: fetch_stamp(queue, group).await?,
             recovery,
         })
     }

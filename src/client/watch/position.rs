@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The fingerprint of the watched key or prefix.
-    pub(super) keys: u64,
+    pub(super) fingerprint: u64,
     /// The progress in each group. If a group is missing, none of its changes were delivered.
     pub(super) marks: BTreeMap<GroupId, Mark>,
 }
@@ -45,7 +45,7 @@ impl Position {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let (keys, token) = text.trim().split_once('-')?;
+        let (fingerprint, token) = text.trim().split_once('-')?;
         let token: Token = token.parse().ok()?;
         let marks = token.positions().iter().map(|it| {
             let history = History {
@@ -57,9 +57,9 @@ impl Position {
             (it.group, Mark { history, version })
         });
         Some(Self {
-            keys: u64::from_str_radix(keys, 16)
+            fingerprint: u64::from_str_radix(fingerprint, 16)
                 .ok()
-                .filter(|_| keys.len() == 16)?,
+                .filter(|_| fingerprint.len() == 16)?,
             marks: marks.collect(),
         })
     }
@@ -80,7 +80,7 @@ impl fmt::Display for Position {
             cluster.unwrap_or(ClusterId::new([0; 16])),
             positions.collect(),
         );
-        write!(formatter, "{:016x}-{token}", self.keys)
+        write!(formatter, "{:016x}-{token}", self.fingerprint)
     }
 }
 

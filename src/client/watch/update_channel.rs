@@ -86,16 +86,17 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
 
 impl UpdateReceiver {
     pub(crate) fn new(options: &WatchOptions, groups: &[GroupId]) -> Result<Self, WatchError> {
-        let (keys, marks) = (options.fingerprint(), BTreeMap::new());
+        let (fingerprint, marks) = (options.fingerprint(), BTreeMap::new());
         let position = match &options.start {
             Start::AfterVersion(1..) if groups.len() > 1 => return Err(WatchError::SeveralGroups),
             Start::After(position) => position.clone(),
-            Start::Now | Start::AfterVersion(_) => Position { keys, marks },
+            Start::Now | Start::AfterVersion(_) => Position { fingerprint, marks },
         };
         let all: BTreeSet<GroupId> = groups.iter().copied().collect();
-        let fits = position.keys == keys && position.marks.keys().all(|it| all.contains(it));
+        let fits =
+            position.fingerprint == fingerprint && position.marks.keys().all(|it| all.contains(it));
         let mut state = State {
-            keys,
+            keys: fingerprint,
             groups: groups.to_vec(),
             items: VecDeque::new(),
             bytes: 0,
@@ -228,7 +229,7 @@ impl State {
             }
             Item::Reset(why) => {
                 self.position = Position {
-                    keys: self.keys,
+                    fingerprint: self.keys,
                     marks: BTreeMap::new(),
                 };
                 self.behind.extend(&self.groups);
@@ -301,7 +302,7 @@ impl UpdateSender {
         if lock(&self.state).bytes < QUEUED_BYTES_MAX {
             return Poll::Ready(Ok(()));
         }
-        let over = self.poll_over(context).map(Err);
+        let over = self.poll_round_end(context).map(Err);
         // Check again, because the program may have drained the queue before the waker was stored.
         match lock(&self.state).bytes < QUEUED_BYTES_MAX {
             true => Poll::Ready(Ok(())),
@@ -310,7 +311,7 @@ impl UpdateSender {
     }
 
     /// Polls until this follower's round is over.
-    pub(super) fn poll_over(&self, context: &Context<'_>) -> Poll<RoundEnd> {
+    pub(super) fn poll_round_end(&self, context: &Context<'_>) -> Poll<RoundEnd> {
         let mut state = lock(&self.state);
         if state.round != Some(self.round) {
             return Poll::Ready(RoundEnd);
@@ -340,7 +341,7 @@ impl UpdateSender {
 
     /// Moves this follower to the current round. Returns whether its round has changed, or `None` if the watch has
     /// ended.
-    pub(super) fn join(&mut self) -> Option<bool> {
+    pub(super) fn join_round(&mut self) -> Option<bool> {
         let round = lock(&self.state).round?;
         Some(core::mem::replace(&mut self.round, round) != round)
     }
@@ -424,7 +425,7 @@ mod tests {
         let why = ResetReason::Forgotten { version: 1 };
         one.send(Item::Reset(why)).unwrap();
         assert!(other.send(put(4, 0)).is_err());
-        assert_eq!(other.join(), Some(true));
+        assert_eq!(other.join_round(), Some(true));
         assert!(next(&updates).is_some());
         assert_eq!(
             (next(&updates), next(&updates)),
@@ -432,7 +433,7 @@ mod tests {
         );
         assert_eq!(updates.position().version(GROUPS[1]), 0);
         drop(updates);
-        assert_eq!(other.join(), None);
+        assert_eq!(other.join_round(), None);
     }
 
     #[test]

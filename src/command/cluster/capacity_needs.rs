@@ -29,7 +29,7 @@ impl CapacityNeeds {
             let before = nodes(&it.before);
             for node in nodes(&it.after)
                 .into_iter()
-                .filter(|node| !before.contains(node) && !usage.has(*node, it.group))
+                .filter(|node| !before.contains(node) && !usage.has_state(*node, it.group))
             {
                 needs.add(node, usage.group(it.group).map_or(0, |it| it.state_bytes));
             }

@@ -74,12 +74,12 @@ pub(crate) fn ask<T, Q: Question<Answer = Result<T, ChangeRefusal>>>(
 /// # Errors
 /// Fails if the cluster does not answer, or does not support changes until an upgrade is finalized.
 pub(crate) fn list(globals: &Globals) -> Result<Vec<Change>, Failure> {
-    ask(globals, &ChangeListRequest::default())?.map_err(|refusal| refused(&refusal, None))
+    ask(globals, &ChangeListRequest::default())?.map_err(|refusal| change_failure(&refusal, None))
 }
 
 /// Converts the refusal of a change into a `Failure` with a reason and a remedy. If the cluster map is given, nodes are
 /// named with their addresses.
-pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
+pub(crate) fn change_failure(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
     use ChangeRefusal as Why;
     let name = |node: &NodeId| map.map_or(format!("node {node}"), |map| node_name(map, *node));
     let show = |group| format!("margay group show {group}   shows its members");
@@ -158,7 +158,7 @@ pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
 /// * The cluster began the change by itself, to add missing members (`Refill`) or to ask groups for their members
 ///   (`Survey`).
 /// * The change removes a lost node, and no other node can take its replicas.
-fn has_ended(change: &Change) -> bool {
+fn is_hopeless(change: &Change) -> bool {
     let is_background = matches!(change.cause, Cause::Refill | Cause::Survey);
     let lacks_target_node = matches!(
         (&change.cause, &change.stuck),
@@ -225,7 +225,7 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
                     }
                     failure = failure.with("stuck", text);
                 }
-                changes.retain(|change| !has_ended(change));
+                changes.retain(|change| !is_hopeless(change));
                 let Some(first) = changes.first() else {
                     return Ok(());
                 };
@@ -389,7 +389,9 @@ impl ChangeJob {
                     console.note(&format!("waiting for the change {other}"));
                     wait(console, globals, &[other])?;
                 }
-                Err(refusal) => return Err(refused(&refusal, read_map(globals).ok().as_ref())),
+                Err(refusal) => {
+                    return Err(change_failure(&refusal, read_map(globals).ok().as_ref()));
+                }
             }
         }
     }
@@ -453,7 +455,7 @@ mod tests {
             let mut change = Change::new(cause);
             (change.left_count, change.stuck_count) = (1, 1);
             change.stuck = Some((GroupId::new(1), obstacle));
-            has_ended(&change)
+            is_hopeless(&change)
         };
         let node = NodeId::new(3);
         assert!(stuck(Cause::Remove(node), Obstacle::NoNode));

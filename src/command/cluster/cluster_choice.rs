@@ -28,7 +28,7 @@ const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result<(), Failure> {
     let expected = globals.cluster.clone();
     let chosen = choose_cluster(&globals.addresses(), expected.as_deref(), globals.timeout());
-    let chosen = chosen.map_err(|error| failure(error, &expected.unwrap_or_default()))?;
+    let chosen = chosen.map_err(|error| choice_failure(error, &expected.unwrap_or_default()))?;
     for stranger in &chosen.strangers {
         console.note(&format!("passing over {stranger}"));
     }
@@ -95,10 +95,10 @@ pub(crate) fn with_members(globals: &Globals) -> Result<Globals, Failure> {
         let is_other_node = info.is_ok_and(|it| it.incarnation != node.incarnation);
         (!is_other_node).then(|| node.address.clone())
     };
-    Ok(globals.with_endpoints(in_parallel(&nodes, address).into_iter().flatten()))
+    Ok(globals.with_fallbacks(in_parallel(&nodes, address).into_iter().flatten()))
 }
 
-fn failure(error: ChoiceError, expected: &str) -> Failure {
+fn choice_failure(error: ChoiceError, expected: &str) -> Failure {
     let with_nodes = |failure: Failure, seen: &[Sighting]| {
         seen.iter().fold(failure, |all, it| all.with("node", it))
     };

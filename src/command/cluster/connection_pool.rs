@@ -17,7 +17,9 @@ pub(crate) fn ask_pooled<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let kept = idle().extract_if(.., |it| it.address() == address).next();
+    let kept = lock_idle()
+        .extract_if(.., |it| it.address() == address)
+        .next();
     let was_kept = kept.is_some();
     let mut line = kept.unwrap_or_else(|| Line::to(address.to_owned()));
     let mut answer = line.ask(question, deadline);
@@ -28,10 +30,10 @@ pub(crate) fn ask_pooled<Q: Question>(
     {
         answer = line.ask(question, deadline).or(answer);
     }
-    idle().push(line);
+    lock_idle().push(line);
     answer
 }
 
-fn idle() -> MutexGuard<'static, Vec<Line>> {
+fn lock_idle() -> MutexGuard<'static, Vec<Line>> {
     IDLE.lock().unwrap_or_else(PoisonError::into_inner)
 }

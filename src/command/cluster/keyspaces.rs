@@ -116,7 +116,7 @@ pub(crate) fn connect_with_map(
 ///
 /// # Errors
 /// Fails if the keyspace no longer exists, or runs another machine than `M`.
-pub(crate) fn typed<M: Machine>(
+pub(crate) fn typed_keyspace<M: Machine>(
     client: &Client,
     endpoints: &[String],
     name: &str,
@@ -157,7 +157,7 @@ pub(crate) fn retry_lookup<T>(
 }
 
 /// Converts the error of a call to a built-in state machine in the keyspace `name` into a `Failure`.
-pub(crate) fn failure(
+pub(crate) fn machine_call_failure(
     client: &Client,
     endpoints: &[String],
     name: &str,

@@ -67,10 +67,10 @@ impl<'a> MachineOffers<'a> {
 
     /// Returns a note for the operator about the `version` that a keyspace got by default. The note says that a newer
     /// version exists, or names the nodes whose versions are unknown because they did not answer.
-    pub(crate) fn remark(&self, machine: &str, version: u32) -> Option<String> {
+    pub(crate) fn version_note(&self, machine: &str, version: u32) -> Option<String> {
         let silent_nodes = node_names(self.map, self.silent_nodes());
         let is_first = self.first_version(machine) != CHOSEN_BY_CLUSTER;
-        let raise = program::commands("margay upgrade finalize");
+        let raise = program::rename_commands("margay upgrade finalize");
         match self.newest(machine) {
             Some(newest) if newest > version => Some(format!(
                 "{machine} has a version {newest}, which is not in force: `{raise}` raises all its keyspaces"
@@ -110,7 +110,7 @@ impl<'a> MachineOffers<'a> {
     }
 
     /// Returns the answering nodes that lack the machine, or do not support all its versions from `oldest` to `newest`.
-    pub(crate) fn lacking(&self, machine: &str, oldest: u32, newest: u32) -> Vec<NodeId> {
+    pub(crate) fn nodes_lacking(&self, machine: &str, oldest: u32, newest: u32) -> Vec<NodeId> {
         let has = |report: &Upgrade| {
             offer(report, machine).is_some_and(|it| it.oldest <= oldest && newest <= it.newest)
         };
@@ -190,7 +190,10 @@ mod tests {
     fn the_first_keyspace_gets_the_newest_version_that_all_have() {
         let map = three_nodes();
         let all = offers(&map, &[4, 3, 4], Rules::HEALING);
-        assert_eq!((all.first_version("map"), all.remark("map", 3)), (3, None));
+        assert_eq!(
+            (all.first_version("map"), all.version_note("map", 3)),
+            (3, None)
+        );
         assert_eq!(all.first_version("Map"), CHOSEN_BY_CLUSTER);
     }
 
@@ -199,7 +202,11 @@ mod tests {
         let map = three_nodes();
         let two = offers(&map, &[4, 4], Rules::NEWEST);
         assert_eq!(two.first_version("map"), 4);
-        assert!(two.remark("map", 4).unwrap().contains("node 3 (n3:7400)"));
+        assert!(
+            two.version_note("map", 4)
+                .unwrap()
+                .contains("node 3 (n3:7400)")
+        );
     }
 
     #[test]
@@ -214,7 +221,7 @@ mod tests {
             assert_eq!(unsure.first_version("map"), CHOSEN_BY_CLUSTER);
             assert!(
                 unsure
-                    .remark("map", 1)
+                    .version_note("map", 1)
                     .unwrap()
                     .contains("upgrade finalize")
             );

@@ -120,7 +120,7 @@ pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
     const LIST_NODES: &str = "margay node list   shows all nodes";
     let (reason, remedy) = match refusal {
         NodeRefusal::Invalid(text) => return Failure::new(Code::ValueRefused).with("reason", text),
-        NodeRefusal::Groups(refusal) => return changes::refused(refusal, None),
+        NodeRefusal::Groups(refusal) => return changes::change_failure(refusal, None),
         NodeRefusal::RulesNeeded => (
             format!("this needs the rules of version {}", Rules::MEMBERS),
             "upgrade all nodes, then: margay upgrade finalize",

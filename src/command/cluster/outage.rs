@@ -261,7 +261,7 @@ impl LossPolicy<'_> {
         let count = keyspaces.values().map(Vec::len).sum();
         let at_risk = keyspaces
             .into_iter()
-            .map(|(keyspace, groups)| listed(keyspace, groups));
+            .map(|(keyspace, groups)| groups_text(keyspace, groups));
         if self.is_accepted || count == 0 {
             let code = Code::WouldLoseWrites;
             at_risk.for_each(|it| {
@@ -285,7 +285,7 @@ impl LossPolicy<'_> {
 }
 
 /// Formats groups as `groups 3 4 of keyspace orders`.
-fn listed(keyspace: &str, mut groups: Vec<String>) -> String {
+fn groups_text(keyspace: &str, mut groups: Vec<String>) -> String {
     let noun = if groups.len() == 1 { "group" } else { "groups" };
     if groups.len() > GROUPS_NAMED_MAX {
         let more = groups.split_off(GROUPS_NAMED_MAX).len();

@@ -59,7 +59,7 @@ pub fn describe_cluster(
     page["backups"] = json!(last_backups(&snapshot, deadline));
     let io = IoOverview::all(&snapshot, deadline);
     page["drivers"] = json!(IoOverview::lines(&io, snapshot.map.nodes.len()));
-    page["changes"] = changes(&up.collect::<Vec<_>>());
+    page["changes"] = fetch_changes(&up.collect::<Vec<_>>());
     Ok(ClusterDescription {
         json: page.to_string(),
         group_count: snapshot.map.groups.len(),
@@ -70,12 +70,12 @@ fn describe(snapshot: &ClusterSnapshot) -> Value {
     let (overview, groups) = (Overview::new(snapshot), GroupOverview::all(snapshot));
     let keyspaces = snapshot.map.keyspaces.iter();
     let keyspaces = keyspaces.map(|it| json!({ "name": it.name, "machine": it.machine }));
-    let (shown, omitted) = first_of_each(&overview.health);
+    let (shown, omitted) = limited_rows(&overview.health);
     json!({
         "cluster": overview.cluster,
         "nodes": overview.nodes,
         "keyspaces": keyspaces.collect::<Vec<_>>(),
-        "groups": groups.iter().map(group).collect::<Vec<_>>(),
+        "groups": groups.iter().map(group_row).collect::<Vec<_>>(),
         "explanations": explanations(&overview.health),
         "reasons": shown,
         "reasons_omitted": omitted,
@@ -83,7 +83,7 @@ fn describe(snapshot: &ClusterSnapshot) -> Value {
 }
 
 /// Encodes a group as a JSON array rather than an object, to save space: there may be ten thousand groups.
-fn group(group: &GroupOverview<'_>) -> Value {
+fn group_row(group: &GroupOverview<'_>) -> Value {
     let nodes = |is_present: bool| {
         let members = group.members.iter();
         let members = members.filter(|it| it.status.is_some() == is_present);
@@ -106,7 +106,7 @@ fn group(group: &GroupOverview<'_>) -> Value {
 
 /// Returns the rows of `margay health` that fit on the page, and the number of omitted rows. Each message code gets an
 /// equal share of the rows, so that a frequent problem does not hide the others.
-fn first_of_each(reasons: &[Reason]) -> (Vec<Vec<String>>, usize) {
+fn limited_rows(reasons: &[Reason]) -> (Vec<Vec<String>>, usize) {
     let mut by_code: BTreeMap<u16, Vec<Reason>> = BTreeMap::new();
     for reason in reasons {
         by_code.entry(reason.code).or_default().push(reason.clone());
@@ -138,7 +138,7 @@ fn explanations(reasons: &[Reason]) -> Map<String, Value> {
 
 /// Returns the membership changes in progress, or null if the leader of group 0 (the metadata group) does not list
 /// them.
-fn changes(endpoints: &[String]) -> Value {
+fn fetch_changes(endpoints: &[String]) -> Value {
     let deadline = Deadline::after(PAGE_CHANGES_TIMEOUT);
     let Ok(Ok(changes)) = ask_cluster(endpoints, &ChangeListRequest::default(), deadline) else {
         return Value::Null;
@@ -187,7 +187,7 @@ mod tests {
         };
         let mut reasons: Vec<Reason> = (0..500).map(|number| reason(211, number)).collect();
         reasons.push(reason(305, 0));
-        let (shown, omitted) = first_of_each(&reasons);
+        let (shown, omitted) = limited_rows(&reasons);
         assert_eq!(shown.last().unwrap()[0], "M305");
         assert!(shown.len() <= PAGE_REASONS_MAX && shown.len() + omitted == 501);
     }

@@ -88,7 +88,7 @@ pub(crate) fn reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) 
     let doors = door_disagreement(snapshot.services.iter().map(|(node, it)| (*node, it)));
     reasons.extend(doors.map(|text| Reason::new(Code::DoorsDisagree, text)));
     reasons.extend(of_links(snapshot, groups));
-    reasons.extend(of_newcomers(snapshot, groups));
+    reasons.extend(of_unsynced_nodes(snapshot, groups));
     reasons.extend(groups.iter().filter_map(|group| of_group(snapshot, group)));
     for reason in &mut reasons {
         name_nodes(snapshot, reason);
@@ -114,7 +114,10 @@ fn of_node(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
         let mut text = failure.summary();
         if failure.code() == Code::NotFormed {
             let replace = format!("margay node replace {node} {}", snapshot.address(node));
-            text += &format!("; if its data is lost: `{}`", program::commands(&replace));
+            text += &format!(
+                "; if its data is lost: `{}`",
+                program::rename_commands(&replace)
+            );
         }
         if snapshot.is_heard(node) {
             text += "; other nodes hear it, so it runs";
@@ -233,7 +236,7 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
 
 /// Returns whether the member's node is up but lacks the replica, and does not report that itself. The replica may be
 /// about to be created, so this is `false` until the leader has not heard from the member for `CUT_OFF_MS`. It is
-/// always `false` for group 0, which `of_newcomers` covers.
+/// always `false` for group 0, which `of_unsynced_nodes` covers.
 fn lacks_replica(
     snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,
@@ -260,7 +263,7 @@ fn has_hung_disk(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
 ///
 /// * The node has no replica of group 0 (the metadata group).
 /// * The node has not heard from the leaders of some of its groups yet.
-fn of_newcomers(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
+fn of_unsynced_nodes(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut waiting: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut empty: BTreeSet<NodeId> = BTreeSet::new();
     for group in groups {

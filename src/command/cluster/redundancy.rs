@@ -142,7 +142,7 @@ impl Shortage {
             .map(|it| format!(" --passive {it}"))
             .unwrap_or_default();
         let alter = format!("`margay keyspace alter {keyspace} --replicas {needed}{passive}`");
-        program::commands(&if keyspace.is_empty() {
+        program::rename_commands(&if keyspace.is_empty() {
             format!(
                 "group 0 {has}; other nodes vote once they are active and have caught up: `margay change list`"
             )

@@ -157,7 +157,7 @@ pub(crate) fn access_failure(error: OperatorError, needed: Rules) -> Failure {
 ///
 /// # Errors
 /// Fails if no node supplies the grants.
-pub(crate) fn caller_roles(globals: &Globals) -> Result<Arc<Roles>, Failure> {
+pub(crate) fn follow_roles(globals: &Globals) -> Result<Arc<Roles>, Failure> {
     Roles::follow(globals.addresses(), globals.timeout()).map_err(|error| {
         match error.refusal() == Some(&Refusal::BadRequest) {
             true => {

@@ -84,7 +84,7 @@ pub(crate) fn mismatch_warnings(snapshot: &ClusterSnapshot, globals: &Globals) -
         Some(Warning::of_endpoint(
             Code::ClusterMismatch,
             endpoint,
-            program::commands(&text),
+            program::rename_commands(&text),
         ))
     });
     warnings.extend(outsiders.into_iter().flatten());

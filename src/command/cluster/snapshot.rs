@@ -89,7 +89,7 @@ impl ClusterSnapshot {
     /// Fails if no endpoint supplies the map, or if the nodes deny access. An unreachable node is not an error, but
     /// counts as down.
     pub(crate) fn of(endpoints: &[String], deadline: Deadline) -> Result<Self, Failure> {
-        let mut snapshot = Self::collect_with(endpoints, deadline, all_pages)?;
+        let mut snapshot = Self::collect_with(endpoints, deadline, fetch_status)?;
         snapshot.fetch_node_reports(deadline.share(2));
         snapshot.history_conflicts = snapshot.find_history_conflicts(endpoints, deadline.share(4));
         Ok(snapshot)
@@ -106,7 +106,7 @@ impl ClusterSnapshot {
         deadline: Deadline,
     ) -> Result<Self, Failure> {
         Self::collect_with(endpoints, deadline, |address, share| {
-            page(address, group, 1, share)
+            fetch_page(address, group, 1, share)
         })
     }
 
@@ -210,7 +210,7 @@ impl ClusterSnapshot {
         address: &str,
         deadline: Deadline,
     ) -> Result<(), Failure> {
-        let status = all_pages(address, deadline)
+        let status = fetch_status(address, deadline)
             .map_err(|error| operator_failure(error, AddressSource::Positional))?;
         self.answers.insert(node, NodeAnswer::Up(Box::new(status)));
         Ok(())
@@ -426,10 +426,10 @@ fn identity_mismatch(map: &Map, node: &MapNode, status: &Status) -> Option<Failu
     }
 }
 
-fn all_pages(address: &str, deadline: Deadline) -> Result<Status, OperatorError> {
-    let mut status = page(address, GroupId::SYSTEM, PAGE_GROUPS, deadline)?;
+fn fetch_status(address: &str, deadline: Deadline) -> Result<Status, OperatorError> {
+    let mut status = fetch_page(address, GroupId::SYSTEM, PAGE_GROUPS, deadline)?;
     while let Some(from_group) = status.more_from {
-        let next = page(address, from_group, PAGE_GROUPS, deadline)?;
+        let next = fetch_page(address, from_group, PAGE_GROUPS, deadline)?;
         status.groups.extend(next.groups);
         // Avoids an endless loop if a node always returns the same page.
         status.more_from = next.more_from.filter(|more| *more > from_group);
@@ -437,7 +437,7 @@ fn all_pages(address: &str, deadline: Deadline) -> Result<Status, OperatorError>
     Ok(status)
 }
 
-fn page(
+fn fetch_page(
     address: &str,
     from_group: GroupId,
     groups_max: u32,

@@ -90,7 +90,7 @@ impl Usage {
     }
 
     /// Returns whether the node has the state of the group in its memory.
-    pub(super) fn has(&self, node: NodeId, group: GroupId) -> bool {
+    pub(super) fn has_state(&self, node: NodeId, group: GroupId) -> bool {
         self.nodes
             .get(&node)
             .is_some_and(|it| it.groups.iter().any(|it| it.group == group))

@@ -49,7 +49,7 @@ impl Warning {
             .member_rows()
             .filter(|it| it.state == NodeState::Draining && snapshot.status(it.node).is_some());
         let drained = drained.map(|row| {
-            let text = program::commands(&format!(
+            let text = program::rename_commands(&format!(
                 "when its host is ready: `margay node undrain {}`",
                 row.node
             ));
@@ -117,7 +117,7 @@ impl Warning {
                     snapshot,
                     Code::ZoneStopsGroups,
                     nodes[0],
-                    Some(program::commands(&text)),
+                    Some(program::rename_commands(&text)),
                 )
             })
         };

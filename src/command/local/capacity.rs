@@ -6,7 +6,7 @@ use crate::terminal::counted;
 use margay_engine::codes::Code;
 use margay_node::config::{Config, Cores};
 use margay_node::runtime::host::copy_on_write::log_files;
-use margay_node::runtime::resource_limits::{descriptor_shares_reserving, process_limits};
+use margay_node::runtime::resource_limits::{descriptor_shares_reserving, raise_limits};
 use margay_node::runtime::{HostCores, ShardPlacement};
 use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path};
@@ -40,12 +40,12 @@ impl ShardPlan {
         let log_bytes = config.log.options().ready_bytes();
         let available = |count| available_bytes(&config.data, count).unwrap_or(u64::MAX);
         if config.cores == Cores::Auto {
-            let (limits, reserved) = (process_limits(), config.http_descriptors());
-            this.limit("the limit of open files", |count| {
+            let (limits, reserved) = (raise_limits(), config.http_descriptors());
+            this.limit_shards("the limit of open files", |count| {
                 descriptor_shares_reserving(limits, count, reserved).is_ok()
             });
             // The empty logs may take half of the free space, which leaves the other half for data.
-            this.limit("the free disk space", |count| {
+            this.limit_shards("the free disk space", |count| {
                 count as u64 * log_bytes <= available(count) / 2
             });
         }
@@ -65,7 +65,7 @@ impl ShardPlan {
     }
 
     /// Reduces the number of shards to the highest count that `fits`, but not below one, and records `cause`.
-    fn limit(&mut self, cause: &str, fits: impl Fn(usize) -> bool) {
+    fn limit_shards(&mut self, cause: &str, fits: impl Fn(usize) -> bool) {
         let count = (1..=self.shards.len()).rfind(|it| fits(*it)).unwrap_or(1);
         if count < self.shards.len() {
             self.shards.truncate(count);

@@ -68,7 +68,7 @@ const NAMES_MAX: usize = 5;
 /// # Errors
 /// Returns `DirectoryNotEmpty` with the names of the files, or the error of the file system.
 pub(crate) fn require_empty(directory: &Path) -> Result<(), Failure> {
-    fs::create_dir_all(directory).map_err(|error| failed(directory, &error))?;
+    fs::create_dir_all(directory).map_err(|error| io_failure(directory, &error))?;
     let names = names(directory)?;
     let ours = [LOCK_FILE, LOST_AND_FOUND, UNFINISHED_FILE];
     let others: Vec<&str> = names
@@ -86,7 +86,7 @@ pub(crate) fn require_empty(directory: &Path) -> Result<(), Failure> {
     };
     Err(Failure::new(Code::DirectoryNotEmpty)
         .with("directory", directory.display())
-        .with("contains", listed(&others))
+        .with("contains", names_text(&others))
         .remedy(remedy))
 }
 
@@ -122,19 +122,19 @@ pub(crate) fn require_formatted(directory: &Path) -> Result<Option<String>, Fail
     if foreign.iter().any(is_segment) {
         return Err(Failure::new(Code::ForeignFile)
             .with("directory", directory.display())
-            .with("contains", listed(&foreign))
+            .with("contains", names_text(&foreign))
             .remedy("name the directory of the node, one level higher"));
     }
     let code = Code::ForeignFile;
     let note = || {
-        let (found, directory) = (listed(&foreign), directory.display());
+        let (found, directory) = (names_text(&foreign), directory.display());
         format!("{code} not Margay's, and left alone: {found} in {directory}")
     };
     Ok((!foreign.is_empty()).then(note))
 }
 
 /// Converts an error of the file system into a `Failure` with a message code and a remedy.
-pub(crate) fn failed(path: &Path, error: &io::Error) -> Failure {
+pub(crate) fn io_failure(path: &Path, error: &io::Error) -> Failure {
     let failure = |code| Failure::new(code).with("path", path.display());
     if error.kind() == ErrorKind::PermissionDenied {
         failure(Code::PermissionDenied)
@@ -150,10 +150,10 @@ pub(crate) fn failed(path: &Path, error: &io::Error) -> Failure {
 }
 
 fn names(directory: &Path) -> Result<Vec<String>, Failure> {
-    let entries = fs::read_dir(directory).map_err(|error| failed(directory, &error))?;
+    let entries = fs::read_dir(directory).map_err(|error| io_failure(directory, &error))?;
     let mut names = Vec::new();
     for entry in entries {
-        let entry = entry.map_err(|error| failed(directory, &error))?;
+        let entry = entry.map_err(|error| io_failure(directory, &error))?;
         names.push(entry.file_name().to_string_lossy().into_owned());
     }
     names.sort_unstable();
@@ -190,7 +190,7 @@ fn not_formatted(directory: &Path) -> Failure {
         ))
 }
 
-fn listed(names: &[&str]) -> String {
+fn names_text(names: &[&str]) -> String {
     let shown = names.get(..NAMES_MAX).unwrap_or(names).join(" ");
     match names.len().saturating_sub(NAMES_MAX) {
         0 => shown,
@@ -223,9 +223,9 @@ mod tests {
 
     #[test]
     fn a_long_list_is_cut_and_the_rest_is_counted() {
-        assert_eq!(listed(&["a", "b"]), "a b");
+        assert_eq!(names_text(&["a", "b"]), "a b");
         assert_eq!(
-            listed(&["a", "b", "c", "d", "e", "f", "g"]),
+            names_text(&["a", "b", "c", "d", "e", "f", "g"]),
             "a b c d e and 2 more"
         );
     }

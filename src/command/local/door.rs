@@ -49,7 +49,7 @@ pub(crate) struct Admission {
     pub(crate) insecure: bool,
 
     /// Memory for its callers [default: half of the limit, up to 2GiB]
-    #[arg(long, value_name = "SIZE", value_parser = budget_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_budget)]
     pub(crate) memory_budget: Option<u64>,
 }
 
@@ -78,7 +78,7 @@ impl Admission {
     /// Raises the limit of open files as far as permitted, and returns the memory budget for callers.
     pub(crate) fn set_up_limits(&self) -> Budget {
         let (descriptors, limit_bytes) = (
-            resource_limits::process_limits().descriptors,
+            resource_limits::raise_limits().descriptors,
             memory::limit_bytes().unwrap_or(u64::MAX),
         );
         let budget = self
@@ -200,7 +200,7 @@ pub(crate) fn bind(
 ///
 /// # Errors
 /// Fails if the kernel refuses to block the signals.
-pub(crate) fn stop_signal() -> Result<impl Fn() -> bool, Failure> {
+pub(crate) fn block_stop_signals() -> Result<impl Fn() -> bool, Failure> {
     let signals = Signals::block_for_node().map_err(runtime_failure)?;
     // Reading a signal consumes it, so remember it for later calls.
     let is_signalled = Cell::new(false);
@@ -220,7 +220,7 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| form.to_owned())
 }
 
-fn budget_bytes(text: &str) -> Result<u64, String> {
+fn parse_budget(text: &str) -> Result<u64, String> {
     match margay_client::input::size(text)? {
         bytes @ Budget::BYTES_MIN.. => Ok(bytes),
         _ => Err(format!(

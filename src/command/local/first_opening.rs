@@ -131,7 +131,7 @@ impl FirstOpening {
         // Nodes that hang count as objectors only for a new store. An older store may have been served for years, by a
         // release that did not record its opening.
         objectors.extend(unchecked_nodes(nodes).filter(|_| is_new_store));
-        self.record(group, &objectors);
+        self.save_objectors(group, &objectors);
 
         if let Some((_, objection)) = present.pop_first() {
             return Err(objection);
@@ -144,7 +144,7 @@ impl FirstOpening {
             .map_or(Ok(()), |it| Err(recorded_objection(*it, nodes)))
     }
 
-    fn record(&self, group: GroupId, objectors: &BTreeSet<NodeId>) {
+    fn save_objectors(&self, group: GroupId, objectors: &BTreeSet<NodeId>) {
         let numbers: String = objectors.iter().map(|it| format!(" {it}")).collect();
         let text = format!("{group}{numbers}");
         if objectors.is_empty() {

@@ -103,7 +103,7 @@ impl HeartbeatReceiver {
     }
 
     /// Returns the latest heartbeat that has arrived since the previous call, and discards the earlier ones.
-    pub(crate) fn last(&self) -> Option<ChildReport> {
+    pub(crate) fn take_latest(&self) -> Option<ChildReport> {
         let mut bytes = [0; MESSAGE_BYTES_MAX];
         let length = std::iter::from_fn(|| self.0.recv(&mut bytes).ok()).last()?;
         serde_json::from_slice(&bytes[..length])

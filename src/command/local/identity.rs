@@ -7,7 +7,7 @@
 //!   manifest.
 //! * The *node table* is a separate file that records later changes of the cluster's nodes.
 
-use super::data_directory::{MANIFEST_FILES, failed};
+use super::data_directory::{MANIFEST_FILES, io_failure};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::storage::manifest::{
     ManifestCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose,
@@ -23,7 +23,7 @@ use std::path::Path;
 
 /// Encodes the manifest of a blank node, which contains only its incarnation. The same bytes go into both copies of the
 /// manifest.
-pub(crate) fn blank(incarnation: Incarnation) -> Vec<u8> {
+pub(crate) fn blank_manifest(incarnation: Incarnation) -> Vec<u8> {
     let copy = ManifestCopy {
         counter: 1,
         body: NodeManifest::blank(incarnation).encode(),
@@ -39,8 +39,8 @@ pub(crate) fn blank(incarnation: Incarnation) -> Vec<u8> {
 pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
     let [first, second] =
         MANIFEST_FILES.map(|name| read_copy(&directory.join(name), ManifestKind::Node));
-    let chosen = choose(first?, second?).map_err(|error| refused(directory, error))?;
-    NodeManifest::parse(&chosen.copy.body).map_err(|error| refused(directory, error))
+    let chosen = choose(first?, second?).map_err(|error| manifest_failure(directory, error))?;
+    NodeManifest::parse(&chosen.copy.body).map_err(|error| manifest_failure(directory, error))
 }
 
 fn stored_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
@@ -161,11 +161,11 @@ fn read_copy(
     match fs::read(path) {
         Ok(bytes) => Ok(ManifestCopy::parse(kind, &bytes)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Err(ManifestError::Absent)),
-        Err(error) => Err(failed(path, &error)),
+        Err(error) => Err(io_failure(path, &error)),
     }
 }
 
-fn refused(directory: &Path, error: ManifestError) -> Failure {
+fn manifest_failure(directory: &Path, error: ManifestError) -> Failure {
     let path = directory.display();
     match error {
         ManifestError::Newer { found, known } => Failure::new(Code::NewerFormat)

@@ -5,7 +5,7 @@ use margay_node::config::{Config, Layers};
 use std::path::Path;
 
 /// The settings that are checked for an unexpanded `~` or `$` at the start of a path.
-const PATHS: [&str; 4] = ["data", "security.ca", "security.cert", "security.key"];
+const PATH_SETTINGS: [&str; 4] = ["data", "security.ca", "security.cert", "security.key"];
 
 /// Returns a warning for each setting that is probably a mistake.
 pub(super) fn likely_mistakes(layers: &Layers) -> Vec<String> {
@@ -20,7 +20,7 @@ pub(super) fn likely_mistakes(layers: &Layers) -> Vec<String> {
              shards. For a count write \"anywhere:{core}\"; for that core, \"{core}-{core}\""
         ));
     }
-    for key in PATHS
+    for key in PATH_SETTINGS
         .into_iter()
         .filter(|it| value(it).starts_with(['~', '$']))
     {

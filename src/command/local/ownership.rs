@@ -1,7 +1,7 @@
 //! Checks the ownership and the permissions of a node's files. If root runs a command on the data directory of a
 //! service, the service's user may be unable to open the files that root has created.
 
-use super::data_directory::{LOST_AND_FOUND, failed, is_ours};
+use super::data_directory::{LOST_AND_FOUND, io_failure, is_ours};
 use crate::terminal::shell_word::quoted;
 use margay_engine::codes::{Code, Failure};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
@@ -45,7 +45,7 @@ fn usable_entries(
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<Vec<PathBuf>, Failure> {
     check_path(folder, Access::EXEC_OK)?;
-    let entries = fs::read_dir(folder).map_err(|error| failed(folder, &error))?;
+    let entries = fs::read_dir(folder).map_err(|error| io_failure(folder, &error))?;
     let wanted = entries
         .flatten()
         .filter(|it| is_wanted(&it.file_name().to_string_lossy()));
@@ -63,6 +63,6 @@ fn check_path(path: &Path, more: Access) -> Result<(), Failure> {
     ) {
         // A running node may have removed the file, a log segment, since the folder was listed.
         Ok(()) | Err(Errno::NOENT) => Ok(()),
-        Err(error) => Err(failed(path, &error.into())),
+        Err(error) => Err(io_failure(path, &error.into())),
     }
 }

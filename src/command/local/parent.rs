@@ -33,7 +33,7 @@ pub(crate) fn end_with(parent: i32) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Fails if the path of this program cannot be determined.
-pub(crate) fn own_program(arguments: &[&str]) -> io::Result<Command> {
+pub(crate) fn child_command(arguments: &[&str]) -> io::Result<Command> {
     let path = std::env::current_exe()?;
     // After a package upgrade, the file of this program may be deleted, but `/proc/self/exe` still refers to it.
     let mut command = Command::new(if path.exists() {

@@ -1,6 +1,6 @@
 //! Converts errors of the node's runtime into a `Failure`, which has a message code, facts and a remedy for the user.
 
-use super::data_directory::failed;
+use super::data_directory::io_failure;
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::RuntimeError;
 use std::io::ErrorKind;
@@ -25,8 +25,8 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
             .with("directory", directory.display())
             .with("missing", missing.display())
             .remedy("if it was moved or unmounted, put it back and restart; if deleted, this member is lost"),
-        RuntimeError::Lock { directory, source } => failed(&directory, &source),
-        RuntimeError::Directory { path, source } => failed(&path, &source),
+        RuntimeError::Lock { directory, source } => io_failure(&directory, &source),
+        RuntimeError::Directory { path, source } => io_failure(&path, &source),
         RuntimeError::NoDirectIo { directory, reason } => failure
             .with("directory", directory.display())
             .with("reason", reason)

@@ -46,7 +46,7 @@ impl StartupTimeouts {
     pub(crate) fn new(globals: &Globals) -> Self {
         let (directory, address) = if globals.parent.is_some() || stderr().is_terminal() {
             (Duration::ZERO, Duration::ZERO)
-        } else if systemd::is_listening() {
+        } else if systemd::expects_notifications() {
             (Duration::MAX, Duration::MAX)
         } else if systemd::has_journal() {
             (SERVICE_WAIT_TIMEOUT, SERVICE_WAIT_TIMEOUT)

@@ -60,7 +60,7 @@ impl ByteFormat {
         };
         match read {
             Ok(read) if read > FILE_BYTES_MAX => Ok(None),
-            Ok(_) => self.read_file(&name, bytes).map(Some),
+            Ok(_) => self.decode_file(&name, bytes).map(Some),
             Err(error) => Err(Failure::new(Code::FileUnreadable)
                 .with("file", name)
                 .with("reason", error)),
@@ -72,7 +72,7 @@ impl ByteFormat {
     ///
     /// # Errors
     /// See [`Self::read`].
-    pub(crate) fn read_file(self, name: &str, mut contents: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn decode_file(self, name: &str, mut contents: Vec<u8>) -> Result<Vec<u8>, Failure> {
         if self.hex {
             contents.retain(|byte| !byte.is_ascii_whitespace());
         }
@@ -243,7 +243,7 @@ mod tests {
             }
             for byte_format in [HEX, ESCAPED] {
                 let file = [byte_format.output_bytes(bytes), b"\n".to_vec()].concat();
-                assert_eq!(byte_format.read_file("file", file), Ok(bytes.to_vec()));
+                assert_eq!(byte_format.decode_file("file", file), Ok(bytes.to_vec()));
             }
         }
         for wrong in [r"\", r"\q", r"\x4", r"cut\.."] {

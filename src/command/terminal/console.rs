@@ -84,7 +84,7 @@ impl Console {
     }
 
     /// Reserves standard output for a writer that bypasses the console, so that no error object is printed there.
-    pub(crate) fn yield_output(&self) {
+    pub(crate) fn reserve_output(&self) {
         self.is_output_taken.set(true);
     }
 
@@ -95,12 +95,16 @@ impl Console {
 
     /// Prints a result: `report` in an `Envelope` with `-o json`, and otherwise the string that `text` returns.
     pub(crate) fn result<T: Serialize>(&self, report: &T, text: impl FnOnce(&T) -> String) {
-        self.bare_result(&Envelope::new(report), |_| text(report));
+        self.print_bare_result(&Envelope::new(report), |_| text(report));
     }
 
     /// Prints a result like `result`, but without an `Envelope`. This is for an object that has its own version, or
     /// follows the layout of another program.
-    pub(crate) fn bare_result<T: Serialize>(&self, object: &T, text: impl FnOnce(&T) -> String) {
+    pub(crate) fn print_bare_result<T: Serialize>(
+        &self,
+        object: &T,
+        text: impl FnOnce(&T) -> String,
+    ) {
         let line = match self.output {
             Output::Json => serde_json::to_string(object).expect("reports have keys of text"),
             Output::Table => text(object),

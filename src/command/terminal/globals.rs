@@ -181,7 +181,7 @@ impl Globals {
 
     /// Returns a copy of the options with `members` as fallback addresses, for a subcommand during which an endpoint
     /// may go away.
-    pub(crate) fn with_endpoints(&self, members: impl Iterator<Item = String>) -> Self {
+    pub(crate) fn with_fallbacks(&self, members: impl Iterator<Item = String>) -> Self {
         let known = self.addresses();
         let others = members.filter(|it| !known.contains(it)).collect();
         Self {

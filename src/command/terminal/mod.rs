@@ -23,7 +23,7 @@ pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
 pub(crate) use progress::Progress;
 pub(crate) use quantity::{counted, date, exact_size, rough_size, time};
 pub(crate) use table::{columns, paragraphs, table};
-pub(crate) use text::{terminal_safe_json, text_of};
+pub(crate) use text::{decode_text, terminal_safe_json};
 pub(crate) use tls::file_failure;
 pub(crate) use version::version;
 pub(crate) use watch_output::{WatchOutput, has_reader};

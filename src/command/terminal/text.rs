@@ -2,7 +2,7 @@
 
 /// Decodes a file as UTF-8 with an optional byte order mark, or as UTF-16 with a byte order mark. Returns `None` if the
 /// bytes are invalid.
-pub(crate) fn text_of(bytes: &[u8]) -> Option<String> {
+pub(crate) fn decode_text(bytes: &[u8]) -> Option<String> {
     let wide = |units: &[u8], unit: fn([u8; 2]) -> u16| match units.as_chunks() {
         (units, []) => String::from_utf16(&Vec::from_iter(units.iter().copied().map(unit))).ok(),
         _ => None,

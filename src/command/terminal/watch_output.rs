@@ -66,7 +66,7 @@ impl<'a> WatchOutput<'a> {
         let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
         let seen = Envelope::new(seen);
         self.console
-            .bare_result(&WatchRound { time, seen }, |round| match self.redraws {
+            .print_bare_result(&WatchRound { time, seen }, |round| match self.redraws {
                 true => {
                     let size = tcgetwinsize(stdout()).map_or((0, 0), |it| (it.ws_row, it.ws_col));
                     let whole = format!("{}\n{}", round.time, text());

@@ -73,7 +73,7 @@ struct CertificateOptions {
     name: String,
 
     /// Names and IP addresses at which it is reached, without ports
-    #[arg(long, value_name = "HOST,..", value_delimiter = ',', value_parser = host)]
+    #[arg(long, value_name = "HOST,..", value_delimiter = ',', value_parser = parse_host)]
     hosts: Vec<String>,
 
     /// How long it is valid
@@ -209,7 +209,7 @@ fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Ou
     let report = Report::new(&folder, AUTHORITY, &folder.init(cluster, days(count))?);
     console.result(&report, |it| {
         let path = quoted(&path.to_string_lossy());
-        let next = program::commands(&format!(
+        let next = program::rename_commands(&format!(
             "  margay certs node {path} NAME --hosts HOST,..   for each node\n  \
              margay certs client {path} NAME                 for each program and person"
         ));
@@ -269,7 +269,7 @@ impl CertificateOptions {
                 Holder::Client => format!(
                     "To act as {name}:\n  export MARGAY_TLS_CA={ca}\n  export MARGAY_TLS_CERT={cert}\n  \
                      export MARGAY_TLS_KEY={key}\nUnless security.admin names it, it needs a role:\n  {}",
-                    program::commands(&format!("margay access grant {name} write KEYSPACE"))
+                    program::rename_commands(&format!("margay access grant {name} write KEYSPACE"))
                 ),
             };
             let hosts = (!it.hosts.is_empty()).then(|| format!(" at {}", it.hosts.join(", ")));
@@ -321,7 +321,7 @@ fn name(text: &str) -> Result<String, String> {
     }
 }
 
-fn host(text: &str) -> Result<String, String> {
+fn parse_host(text: &str) -> Result<String, String> {
     let text = text.trim().trim_start_matches('[').trim_end_matches(']');
     let is_label = |it: &str| {
         !it.is_empty()

@@ -80,7 +80,8 @@ impl Cancel {
         let (cause, globals) = (&self.cause, &with_members(globals)?);
         let send = |intent| {
             let request = ChangeRequest::new(Order::Cancel(cause.clone()), intent);
-            changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))
+            changes::ask(globals, &request)?
+                .map_err(|refusal| changes::change_failure(&refusal, None))
         };
         let is_listed = changes::list(globals)?.iter().any(|it| it.cause == *cause);
         let moves = send(Intent::Plan)?;

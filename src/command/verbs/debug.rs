@@ -170,8 +170,8 @@ fn gather(globals: &Globals) -> BundleContents {
         .collect();
     for part in in_parallel(&jobs, |job| {
         job.map_or_else(
-            || of_cluster(globals),
-            |(name, at)| of_node(name, at, has_map, globals),
+            || gather_cluster(globals),
+            |(name, at)| gather_node(name, at, has_map, globals),
         )
     }) {
         all.files.extend(part.files);
@@ -181,7 +181,7 @@ fn gather(globals: &Globals) -> BundleContents {
     all
 }
 
-fn of_cluster(globals: &Globals) -> BundleContents {
+fn gather_cluster(globals: &Globals) -> BundleContents {
     fn one<Q: Question>(all: &mut BundleContents, globals: &Globals, name: &str, question: &Q) {
         all.add(
             name,
@@ -199,7 +199,7 @@ fn of_cluster(globals: &Globals) -> BundleContents {
     all
 }
 
-fn of_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> BundleContents {
+fn gather_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> BundleContents {
     let (mut all, deadline) = (BundleContents::default(), globals.deadline());
     let file = |file: &str| format!("{name}/{file}");
     // Begin with the requests that the node's first shard answers alone. Those that wait for all shards come last.

@@ -95,7 +95,7 @@ fn text(code: Code, explanation: &Explanation) -> String {
         ("concerns", &concerns),
         ("exit", &exit),
     ];
-    let parts = parts.map(|(name, part)| (name, program::commands(part)));
+    let parts = parts.map(|(name, part)| (name, program::rename_commands(part)));
     let parts = parts.each_ref().map(|(name, part)| (*name, part.as_str()));
     format!("{code} {}\n\n{}", code.title(), paragraphs(&parts))
 }
@@ -108,7 +108,7 @@ fn list_text() -> String {
     format!(
         "{}\n{}",
         table(&["CODE", "EXIT", "SITUATION"], rows),
-        program::commands("margay explain CODE   shows what it means and what to do")
+        program::rename_commands("margay explain CODE   shows what it means and what to do")
     )
 }
 

@@ -5,7 +5,7 @@
 //! node.
 
 use crate::local::data_directory::{
-    MANIFEST_FILES, UNFINISHED_FILE, failed, has_manifest, require_empty,
+    MANIFEST_FILES, UNFINISHED_FILE, has_manifest, io_failure, require_empty,
 };
 use crate::local::{identity, ownership, runtime_failure, settings};
 use crate::terminal::{Console, Globals, Outcome};
@@ -51,7 +51,7 @@ impl Format {
         if changed {
             format(
                 &directory,
-                random_incarnation().map_err(|error| failed(&directory, &error))?,
+                random_incarnation().map_err(|error| io_failure(&directory, &error))?,
             )?;
         }
         let incarnation = identity::read(&directory)?.incarnation;
@@ -82,7 +82,7 @@ pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), F
     require_empty(directory)?;
     let _lock = DirectoryLock::acquire(directory).map_err(runtime_failure)?;
     copy_on_write::turn_off(directory);
-    let bytes = identity::blank(incarnation);
+    let bytes = identity::blank_manifest(incarnation);
     // Each copy of the manifest (the file with the node's identity) gets its final name only when it is complete. After
     // an interruption, the directory therefore has either no manifest or a valid one.
     let unfinished = directory.join(UNFINISHED_FILE);
@@ -90,11 +90,11 @@ pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), F
         let path = directory.join(name);
         write_durable(&unfinished, &bytes)
             .and_then(|()| fs::rename(&unfinished, &path))
-            .map_err(|error| failed(&path, &error))?;
+            .map_err(|error| io_failure(&path, &error))?;
     }
     File::open(directory)
         .and_then(|folder| folder.sync_all())
-        .map_err(|error| failed(directory, &error))
+        .map_err(|error| io_failure(directory, &error))
 }
 
 /// Generates a random incarnation, which is unique to one directory.

@@ -2,7 +2,7 @@
 //! The proxy can serve each machine that has a description of its types.
 
 use super::door_start::connect_when_ready;
-use crate::cluster::{caller_roles, client_failure};
+use crate::cluster::{client_failure, follow_roles};
 use crate::local::door::{self, Admission};
 use crate::local::parent_node::ParentNodeOption;
 use crate::local::{heartbeat, logging};
@@ -99,7 +99,7 @@ impl GatewayOptions {
         settings.tls = tls;
         settings.roles = admission
             .caller_roles
-            .then(|| caller_roles(globals))
+            .then(|| follow_roles(globals))
             .transpose()?;
         settings.has_open_probes = admission.open_probes;
         settings.refuses_other_hosts = self.refuse_other_hosts;
@@ -143,7 +143,7 @@ impl Gateway {
         globals: &Globals,
         catalog: &Catalog,
     ) -> Outcome {
-        let should_stop = door::stop_signal()?;
+        let should_stop = door::block_stop_signals()?;
         let address = self.admission.check_listen_address(self.listen)?;
         let (listener, address) = door::bind(address, "--listen", "another gateway")?;
         let _lines = logging::start(globals);

@@ -149,7 +149,7 @@ fn text(report: &Report) -> String {
     let rows = rows(&reasons);
     let mut lines = vec![format!("UNHEALTHY  {}", counted(rows.len(), "reason"))];
     lines.push(columns(rows.into_iter()));
-    lines.push(program::commands(
+    lines.push(program::rename_commands(
         "margay explain CODE   shows what a code means and what to do",
     ));
     lines.join("\n")

@@ -72,7 +72,7 @@ impl Status {
                         .with("answered", map.cluster)
                         .remedy("start the watch again to see the other cluster"));
                 }
-                asked = globals.with_endpoints(map.nodes.iter().map(|node| node.address.clone()));
+                asked = globals.with_fallbacks(map.nodes.iter().map(|node| node.address.clone()));
                 Ok(report)
             });
             rounds.show(&result, text)?;

@@ -78,7 +78,7 @@ pub(super) async fn authenticate(
         .call(&Login(name, &hash, tokens::hash(token.as_bytes())))
         .await??;
     if store.settings.token_ttl_seconds.is_some() {
-        tokens::keep(store, vec![tokens::hash(token.as_bytes())]).await?;
+        tokens::keep_alive(store, vec![tokens::hash(token.as_bytes())]).await?;
     }
     Ok(AuthenticateResponse {
         header: store.header(revision),

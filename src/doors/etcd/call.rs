@@ -212,7 +212,7 @@ impl Call {
         let door_state = Arc::clone(&self.door_state);
         let permit = Arc::clone(&door_state.watch_streams).try_acquire_owned();
         let (permit, request) = (permit.map_err(|_| TOO_MANY)?, self.request().await?);
-        let (credential, (mut sender, answer)) = (self.user().await?, oneshot::channel());
+        let (credential, (mut sender, answer)) = (self.resolve_user().await?, oneshot::channel());
         let reader = self.reader;
         self.door_state.store.threads.watching().spawn(async move {
             let access = StoreAccess {
@@ -229,7 +229,7 @@ impl Call {
             };
             let led = tokio::select! {
                 biased;
-                why = interruption(&door_state) => Err(why),
+                why = await_interruption(&door_state) => Err(why),
                 led = Box::pin(campaign) => led,
             };
             let _ = sender.send(led);
@@ -274,7 +274,7 @@ impl Call {
                 door_state.store.threads.watching().clone(),
             ),
             StreamKind::KeepAlive => {
-                self.reader.limit(SMALL_BYTES_MAX);
+                self.reader.set_buffer_limit(SMALL_BYTES_MAX);
                 (
                     &door_state.lease_streams,
                     &door_state.store.pool,
@@ -300,7 +300,7 @@ impl Call {
             );
             let result: Result<()> = tokio::select! {
                 biased;
-                why = interruption(&door_state) => Err(why),
+                why = await_interruption(&door_state) => Err(why),
                 result = Box::pin(self.serve(kind, &mut writer)) => result,
                 () = closed => return door_state.metrics.note_handled(method, Some(Code::Canceled)),
                 () = door_state.store.leader_lost(), if needs_leader => Err(NO_LEADER),
@@ -331,7 +331,7 @@ impl Call {
         };
         let (door_state, credential) = (&self.door_state, &self.connection.credential);
         let renewer = Renewer::new(&door_state.store, &door_state.renewals, credential);
-        renewer.once(id).await.map(Some)
+        renewer.renew_once(id).await.map(Some)
     }
 
     async fn serve(&mut self, kind: StreamKind, writer: &mut ResponseWriter) -> Result<()> {
@@ -356,7 +356,7 @@ impl Call {
             }
             StreamKind::Watch => watch::serve(access, hub, &mut self.reader, writer).await,
             StreamKind::Observe => {
-                let (request, user) = (self.request().await?, self.user().await?);
+                let (request, user) = (self.request().await?, self.resolve_user().await?);
                 election::observe(
                     StoreAccess {
                         store,
@@ -388,7 +388,7 @@ impl Call {
 
     /// Returns the caller's credential, with a token replaced by the name of its user. A long call needs the name,
     /// because the token may expire during the call.
-    async fn user(&mut self) -> Result<Credential> {
+    async fn resolve_user(&mut self) -> Result<Credential> {
         let (store, credential) = (&self.door_state.store, &self.connection.credential);
         let user = match credential {
             Credential::Token(_) => {
@@ -435,7 +435,7 @@ impl Call {
 
 /// Waits until all streams must end, because the door is stopping or has reconnected to its keyspace, which may be a
 /// new one. The clients then open new streams, at this door or another.
-async fn interruption(door_state: &DoorState) -> Failure {
+async fn await_interruption(door_state: &DoorState) -> Failure {
     let mut stopping = door_state.stopping.subscribe();
     tokio::select! {
         () = door_state.store.replaced() => REPLACED,

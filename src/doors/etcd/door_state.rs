@@ -94,9 +94,9 @@ impl Connection {
 impl DoorState {
     pub(super) fn new(store: Store, renewals: mpsc::Sender<Renewal>, worker: BodyWorker) -> Self {
         let budget = store.settings.budget;
-        let calls_max = budget.calls(CALLS_MAX);
+        let calls_max = budget.calls_max(CALLS_MAX);
         let slots = ConnectionSlots::new(
-            budget.connections(CONNECTIONS_MAX, store.threads.handles().count()),
+            budget.connections_max(CONNECTIONS_MAX, store.threads.handles().count()),
         );
         let calls = || Arc::new(Semaphore::new(calls_max));
         let backlogs =

@@ -1,5 +1,5 @@
-//! Implements etcd's `Lease` service. The renewals of all clients go through one queue, and `renew` batches them into
-//! shared commands to the store (the `kv` keyspace).
+//! Implements etcd's `Lease` service. The renewals of all clients go through one queue, and `run_renewals` batches them
+//! into shared commands to the store (the `kv` keyspace).
 
 use super::credential::Credential;
 use super::failure::{Failure, GONE, Result};
@@ -51,7 +51,7 @@ pub(super) struct Renewer<'a> {
     sender: mpsc::UnboundedSender<RenewalResult>,
     answers: mpsc::UnboundedReceiver<RenewalResult>,
     /// The number of unanswered renewals. Limiting this number bounds the `answers` channel.
-    under_way: usize,
+    in_flight: usize,
 }
 
 impl<'a> Renewer<'a> {
@@ -67,12 +67,12 @@ impl<'a> Renewer<'a> {
             credential,
             sender,
             answers,
-            under_way: 0,
+            in_flight: 0,
         }
     }
 
     /// Renews one lease.
-    pub(super) async fn once(mut self, id: i64) -> Result<LeaseResponse> {
+    pub(super) async fn renew_once(mut self, id: i64) -> Result<LeaseResponse> {
         self.begin(id).await?;
         let answer = self.answers.recv().await.ok_or(GONE)?;
         self.response(answer)
@@ -86,8 +86,8 @@ impl<'a> Renewer<'a> {
         writer: &mut ResponseWriter,
     ) -> Result<()> {
         let mut is_open = true;
-        while is_open || self.under_way > 0 {
-            let has_capacity = is_open && self.under_way < IN_FLIGHT_MAX;
+        while is_open || self.in_flight > 0 {
+            let has_capacity = is_open && self.in_flight < IN_FLIGHT_MAX;
             tokio::select! {
                 biased;
                 mut next = self.answers.recv() => {
@@ -108,7 +108,7 @@ impl<'a> Renewer<'a> {
 
     async fn begin(&mut self, id: i64) -> Result<()> {
         let (credential, answers) = (self.credential.clone(), self.sender.clone());
-        self.under_way += 1;
+        self.in_flight += 1;
         let sent = self
             .renewals
             .send(Renewal {
@@ -121,7 +121,7 @@ impl<'a> Renewer<'a> {
     }
 
     fn response(&mut self, answer: RenewalResult) -> Result<LeaseResponse> {
-        self.under_way -= 1;
+        self.in_flight -= 1;
         let renewed = answer.map_err(|it| *it)?;
         Ok(LeaseResponse {
             header: self.store.header(renewed.revision),
@@ -256,12 +256,12 @@ pub(super) async fn all(
 
 /// Repeatedly takes the queued renewals, and sends them concurrently in as few commands as possible. Returns when the
 /// queue is closed.
-pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) {
+pub(super) async fn run_renewals(store: &Store, mut renewals: mpsc::Receiver<Renewal>) {
     let mut batch = Vec::new();
     while renewals.recv_many(&mut batch, IN_FLIGHT_MAX).await > 0 {
         // Renewals wait in the queue during an outage. A lease must not be extended if its client has left meanwhile.
         batch.retain(|it: &Renewal| !it.answers.is_closed());
-        let commands = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_all(store, it))).await;
+        let commands = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_chunk(store, it))).await;
         for (at, renewal) in batch.drain(..).enumerate() {
             let command = commands[at / RENEWALS_MAX].as_ref().map_err(Failure::clone);
             let answer = command.and_then(|(revision, ttls)| {
@@ -280,7 +280,7 @@ pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) 
 
 /// Renews the leases of `batch` in one command. Returns the store's revision, and the TTL or the refusal for each
 /// lease.
-async fn renew_all(
+async fn renew_chunk(
     store: &Store,
     batch: &[Renewal],
 ) -> Result<(u64, Vec<std::result::Result<u64, Refused>>)> {

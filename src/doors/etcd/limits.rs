@@ -83,7 +83,7 @@ pub(super) const WATCH_POOL_DIVISOR: usize = 4;
 /// with much unread data get `too many requests`.
 pub(super) const UNREAD_DIVISOR: usize = 16;
 /// The budget divided by this limits the events that the door fetches at once on behalf of all watchers.
-pub(super) const PULL_DIVISOR: usize = 8;
+pub(super) const FETCH_DIVISOR: usize = 8;
 /// The budget divided by this limits two things separately: the buffer of recent events, and the total size of the
 /// watched keys.
 pub(super) const RING_DIVISOR: usize = 16;

@@ -40,7 +40,7 @@ pub(super) async fn status(
         db_size: 1,
         db_size_in_use: 1,
         is_learner: store.members.as_ref().is_some_and(|it| it.is_learner()),
-        errors: Vec::from_iter(store.trouble()),
+        errors: Vec::from_iter(store.health_problem()),
         ..StatusResponse::default()
     };
     if store.situation().is_none() {

@@ -27,7 +27,7 @@ pub(super) struct PendingPut {
 pub(super) struct PutBatch(Mutex<Vec<PendingPut>>);
 
 impl PutBatch {
-    pub(super) fn waiting(&self) -> MutexGuard<'_, Vec<PendingPut>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Vec<PendingPut>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

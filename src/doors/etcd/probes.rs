@@ -17,7 +17,7 @@ pub(super) fn status(uri: &Uri, store: &Store) -> Option<StatusCode> {
 }
 
 pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
-    let (situation, trouble) = (store.situation(), store.trouble());
+    let (situation, trouble) = (store.situation(), store.health_problem());
     let status = |is_well: bool| match is_well {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,

@@ -47,7 +47,7 @@ pub(super) async fn join_batch(
     };
     let (sessions, (answer, answered)) = (access.store.sessions(), oneshot::channel());
     let is_first = {
-        let mut waiting = sessions.puts.waiting();
+        let mut waiting = sessions.puts.lock();
         waiting.push(PendingPut {
             credential,
             request: request.clone(),
@@ -58,7 +58,7 @@ pub(super) async fn join_batch(
     if is_first {
         // A new task runs after all tasks that are already ready, so their puts join this batch.
         tokio::spawn(async move {
-            let mut first = std::mem::take(&mut *sessions.puts.waiting());
+            let mut first = std::mem::take(&mut *sessions.puts.lock());
             while first.len() > PUTS_MAX {
                 let (writes, last) = (
                     sessions.writes.clone(),

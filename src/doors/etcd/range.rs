@@ -137,7 +137,7 @@ pub(super) async fn range_stream(
     };
     let mut has_more = scan.read_page(&mut reservation).await?;
     while has_more {
-        if scan.is_sorted() || scan.pairs.is_empty() {
+        if scan.needs_sorting() || scan.pairs.is_empty() {
             has_more = scan.read_page(&mut reservation).await?;
             continue;
         }
@@ -152,7 +152,7 @@ pub(super) async fn range_stream(
         sent?;
         reservation.resize(0)?;
         has_more = match ahead {
-            Some(answer) => scan.take(&answer?, &mut reservation).await?,
+            Some(answer) => scan.add_page(&answer?, &mut reservation).await?,
             None => scan.read_page(&mut reservation).await?,
         };
     }
@@ -208,7 +208,7 @@ impl<'a> Scan<'a> {
     async fn all(mut self, reservation: &mut Reservation) -> Result<RangeResponse> {
         while self.read_page(reservation).await? {}
         if self.count > self.pairs.len() as u64
-            && !self.is_sorted()
+            && !self.needs_sorting()
             && !self.is_filtered()
             && let (At::Before(state), Some(last)) = (self.at, self.pairs.last())
         {
@@ -226,7 +226,7 @@ impl<'a> Scan<'a> {
     /// Reads and processes the next page. Returns whether another page must be read.
     async fn read_page(&mut self, reservation: &mut Reservation) -> Result<bool> {
         let answer = self.ask().await?;
-        self.take(&answer, reservation).await
+        self.add_page(&answer, reservation).await
     }
 
     const fn source<'s>(&self, sessions: &'s Sessions) -> ReadSource<'s> {
@@ -241,7 +241,7 @@ impl<'a> Scan<'a> {
         let (request, sessions) = (self.request, self.store.sessions());
         let from = std::mem::take(&mut self.from);
         let mut query = Range::new(Keys::of_range(&request.key, &request.range_end));
-        (query.at, query.from, query.pairs_max) = (self.at, &from, self.wanted());
+        (query.at, query.from, query.pairs_max) = (self.at, &from, self.pairs_wanted());
         query.has_values = !request.keys_only || request.sort_target == BY_VALUE;
         let _permit = match self.revision {
             Some(_) => Box::pin(self.store.scans.acquire()).await.ok(),
@@ -270,7 +270,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Adds the pairs of a page to the result. Returns whether another page must be read.
-    async fn take(
+    async fn add_page(
         &mut self,
         answer: &QueryAnswer<Range<'static>>,
         reservation: &mut Reservation,
@@ -283,15 +283,15 @@ impl<'a> Scan<'a> {
         }
         // A pair that points into the page's buffer keeps the whole page in memory, but the reservation covers only the
         // pairs in the result. So copy the pairs if sorting or filtering may drop some, or if a value is incomplete.
-        let is_shared = !self.is_sorted()
+        let is_shared = !self.needs_sorting()
             && !self.is_filtered()
             && page
                 .pairs
                 .iter()
                 .all(|it| it.value.len() as u64 == it.value_bytes);
-        for pair in page.pairs.iter().filter(|it| passes(request, it)) {
+        for pair in page.pairs.iter().filter(|it| passes_filters(request, it)) {
             self.passed += 1;
-            if (self.is_sorted() || self.passed <= self.limit())
+            if (self.needs_sorting() || self.passed <= self.limit())
                 && self.reserve_for(pair, reservation)?
             {
                 self.pairs.push(match is_shared {
@@ -314,7 +314,7 @@ impl<'a> Scan<'a> {
         (self.at, self.level) = (At::Before(page.before), QueryLevel::Sequential);
         self.from = page.next.unwrap_or_default().to_vec();
         if page.next.is_some()
-            && self.wanted() == 0
+            && self.pairs_wanted() == 0
             && let Some(count) =
                 remaining_counts.find(page.before, &self.request.key, &self.request.range_end)
         {
@@ -333,7 +333,9 @@ impl<'a> Scan<'a> {
         if !self.is_cut {
             match reservation.grow(bytes) {
                 Err(ReserveError::TooLarge)
-                    if self.request.limit > 0 && !self.is_sorted() && !self.pairs.is_empty() =>
+                    if self.request.limit > 0
+                        && !self.needs_sorting()
+                        && !self.pairs.is_empty() =>
                 {
                     self.is_cut = true;
                 }
@@ -368,10 +370,10 @@ impl<'a> Scan<'a> {
     }
 
     /// Returns how many more pairs to request. The store only counts the keys beyond that number.
-    fn wanted(&self) -> u64 {
+    fn pairs_wanted(&self) -> u64 {
         if self.request.count_only || self.is_cut {
             0
-        } else if self.is_sorted() || (self.is_filtered() && self.passed <= self.limit()) {
+        } else if self.needs_sorting() || (self.is_filtered() && self.passed <= self.limit()) {
             u64::MAX
         } else {
             self.limit().saturating_sub(self.passed)
@@ -379,7 +381,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Returns whether the request needs another order than the store's, which is ascending by key.
-    const fn is_sorted(&self) -> bool {
+    const fn needs_sorting(&self) -> bool {
         self.request.sort_target != BY_KEY || self.request.sort_order == DESCENDING
     }
 
@@ -396,7 +398,7 @@ impl<'a> Scan<'a> {
     /// Sorts the pairs if necessary. Removes and returns the pairs beyond the limit.
     fn sort_and_cut(&mut self) -> Vec<KeyValue> {
         let request = self.request;
-        if self.is_sorted() {
+        if self.needs_sorting() {
             self.pairs.sort_by(|a, b| order(request, a, b));
         }
         let limit = usize::try_from(self.limit()).unwrap_or(usize::MAX);
@@ -408,7 +410,7 @@ pub(super) fn positive(number: i64) -> Option<u64> {
     u64::try_from(number).ok().filter(|it| *it > 0)
 }
 
-fn passes(request: &RangeRequest, pair: &Pair<'_>) -> bool {
+fn passes_filters(request: &RangeRequest, pair: &Pair<'_>) -> bool {
     let is_within = |revision: u64, min: i64, max: i64| {
         revision.cast_signed() >= min && (max == 0 || revision.cast_signed() <= max)
     };

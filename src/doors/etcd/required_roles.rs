@@ -31,7 +31,7 @@ pub(super) fn require_role_for_txn(
     txn: &TxnRequest,
     keyspace: &str,
 ) -> Result<()> {
-    match writes(txn) {
+    match has_writes(txn) {
         true => principal
             .require_role(Role::Write, keyspace)
             .map_err(|_| DENIED),
@@ -39,10 +39,10 @@ pub(super) fn require_role_for_txn(
     }
 }
 
-fn writes(txn: &TxnRequest) -> bool {
+fn has_writes(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).any(|it| {
         it.request_put.is_some()
             || it.request_delete_range.is_some()
-            || it.request_txn.as_deref().is_some_and(writes)
+            || it.request_txn.as_deref().is_some_and(has_writes)
     })
 }

@@ -132,7 +132,7 @@ impl Door {
             tasks.spawn(async move { compaction::compact(&a.store).await });
             tasks.spawn(async move { b.store.observe().await });
             tasks.spawn_on(async move { c.hub.follow(&c.store).await }, &handle);
-            tasks.spawn(async move { lease::renew(&d.store, waiting).await });
+            tasks.spawn(async move { lease::run_renewals(&d.store, waiting).await });
             tasks.spawn(async move { tokens::report_used(&e.store).await });
             let attending = tasks.spawn(async move { attendance::attend(&f.store).await });
             while !should_stop() {

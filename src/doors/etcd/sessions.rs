@@ -112,7 +112,7 @@ pub(super) struct Sessions {
     /// A handle that reads without a session, from a replica that need not have a leader.
     pub(super) replica: Session<Kv>,
     /// Held while a large transaction is uploaded in pieces. The session `writes` can have only one upload at a time.
-    pub(super) staging: Mutex<()>,
+    pub(super) upload_lock: Mutex<()>,
     pub(super) remaining_counts: RemainingCounts,
     /// The puts that wait to be sent together as one command.
     pub(super) puts: PutBatch,
@@ -147,7 +147,7 @@ impl Sessions {
             // same client.
             writes: writes.session.giving_up(),
             reads: reads.session,
-            staging: Mutex::new(()),
+            upload_lock: Mutex::new(()),
             remaining_counts: RemainingCounts::default(),
             puts: PutBatch::default(),
             clients: [writes.client, reads.client],

@@ -83,7 +83,7 @@ impl Store {
         let group = store_session.session.group();
         let members = settings
             .node
-            .map(|it| Members::follow(it, endpoints, &settings.keyspace, group));
+            .map(|it| Members::start(it, endpoints, &settings.keyspace, group));
         let members = members
             .transpose()
             .map_err(|it| settings.not_reached(&it))?;
@@ -178,14 +178,14 @@ impl Store {
     }
 
     /// Returns why the replica on the door's node is unhealthy. The store may still respond through other replicas.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(super) fn health_problem(&self) -> Option<String> {
         self.members.as_ref()?.health_problem()
     }
 
     /// Fails if the replica on the door's node is unhealthy, or a replica on a node that etcd's member list omits. This
     /// is the check behind `etcdctl endpoint health`, which scripts use to decide whether they may stop another node.
     pub(super) fn require_health(&self) -> Result<()> {
-        let trouble = self.members.as_ref().and_then(|it| it.any_trouble());
+        let trouble = self.members.as_ref().and_then(|it| it.any_health_problem());
         trouble.map_or(Ok(()), |why| {
             let text = format!("not healthy: {why}");
             Err(Failure::new(Code::Unavailable, text))
@@ -335,7 +335,7 @@ impl Store {
             StoreSession::open(&settings, ReadAt::Leader),
         )
         .await;
-        let found = opened(found)?;
+        let found = flatten_timeout(found)?;
         if found.cluster != known.cluster && settings.cluster.is_none() {
             return Err(
                 "another cluster has taken the addresses; restart the door if it is to serve that"
@@ -353,7 +353,7 @@ impl Store {
             || conclusion == Conclusion::Refused
             || known.is_provisional()
         {
-            let found = opened(
+            let found = flatten_timeout(
                 timeout(
                     opening_timeout,
                     DoorSessions::open(found, &settings, &self.threads),
@@ -375,7 +375,7 @@ impl Store {
 }
 
 /// Flattens the result of opening sessions with a timeout, and turns either error into a message.
-fn opened<T>(
+fn flatten_timeout<T>(
     result: std::result::Result<std::result::Result<T, ClientError>, Elapsed>,
 ) -> std::result::Result<T, String> {
     let answered = result.map_err(|_| "no leader answers; `margay health` says why".to_owned())?;

@@ -30,7 +30,7 @@ pub(super) fn generate() -> Result<String> {
 }
 
 /// Restarts the idle timeout of these tokens.
-pub(super) async fn keep(store: &Store, tokens: Vec<TokenHash>) -> Result<()> {
+pub(super) async fn keep_alive(store: &Store, tokens: Vec<TokenHash>) -> Result<()> {
     let sessions = store.sessions();
     if let Some(seconds) = store.settings.token_ttl_seconds {
         if store.has_version_4().await? {
@@ -54,7 +54,7 @@ pub(super) async fn report_used(store: &Store) {
             .chunks(TOKENS_AT_ONCE_MAX)
             .filter(|_| store.takes_callers())
         {
-            if keep(store, tokens.to_vec()).await.is_err() {
+            if keep_alive(store, tokens.to_vec()).await.is_err() {
                 tokens
                     .iter()
                     .for_each(|it| store.used_tokens.note(Caller::Token(*it)));

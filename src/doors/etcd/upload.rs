@@ -35,7 +35,7 @@ pub(super) async fn commit(
     // state machine.
     access.authorize(Authorize::Any).await?;
     let sessions = access.store.sessions();
-    let (_turn, session) = (sessions.staging.lock().await, &sessions.writes);
+    let (_turn, session) = (sessions.upload_lock.lock().await, &sessions.writes);
     if !access.store.takes_callers() {
         let bytes = encoded(&transaction.txn);
         if bytes.len() > 2 * PIECE_BYTES_MAX {

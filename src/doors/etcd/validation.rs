@@ -42,17 +42,17 @@ impl<'a> Operation<'a> {
     fn check_within(self, operations_max: usize) -> Result<()> {
         match self {
             Self::Range(range) => {
-                refuse(range.key.is_empty(), EMPTY_KEY)?;
+                fail_if(range.key.is_empty(), EMPTY_KEY)?;
                 let is_known =
                     (0..3).contains(&range.sort_order) && (0..5).contains(&range.sort_target);
-                refuse(!is_known, INVALID_SORT)
+                fail_if(!is_known, INVALID_SORT)
             }
             Self::Put(put) => {
-                refuse(put.key.is_empty(), EMPTY_KEY)?;
-                refuse(put.ignore_value && !put.value.is_empty(), VALUE_PROVIDED)?;
-                refuse(put.ignore_lease && put.lease != 0, LEASE_PROVIDED)
+                fail_if(put.key.is_empty(), EMPTY_KEY)?;
+                fail_if(put.ignore_value && !put.value.is_empty(), VALUE_PROVIDED)?;
+                fail_if(put.ignore_lease && put.lease != 0, LEASE_PROVIDED)
             }
-            Self::Delete(delete) => refuse(delete.key.is_empty(), EMPTY_KEY),
+            Self::Delete(delete) => fail_if(delete.key.is_empty(), EMPTY_KEY),
             Self::Txn(txn) => {
                 let count = txn
                     .compare
@@ -62,7 +62,7 @@ impl<'a> Operation<'a> {
                 let left = operations_max
                     .checked_sub(count)
                     .ok_or(TOO_MANY_OPERATIONS)?;
-                refuse(txn.compare.iter().any(|it| it.key.is_empty()), EMPTY_KEY)?;
+                fail_if(txn.compare.iter().any(|it| it.key.is_empty()), EMPTY_KEY)?;
                 let mut all = txn.success.iter().chain(&txn.failure);
                 all.try_for_each(|op| Self::of(op)?.check_within(left))
             }
@@ -70,7 +70,7 @@ impl<'a> Operation<'a> {
     }
 }
 
-fn refuse(is_wrong: bool, failure: Failure) -> Result<()> {
+fn fail_if(is_wrong: bool, failure: Failure) -> Result<()> {
     if is_wrong { Err(failure) } else { Ok(()) }
 }
 
@@ -88,7 +88,7 @@ impl<'a> Writes<'a> {
     fn put(&mut self, key: &'a [u8]) -> Result<()> {
         let is_deleted = self.deleted_keys.contains(key)
             || self.deleted_ranges.iter().any(|keys| keys.contains(key));
-        refuse(is_deleted || !self.puts.insert(key), DUPLICATE_KEY)
+        fail_if(is_deleted || !self.puts.insert(key), DUPLICATE_KEY)
     }
 }
 

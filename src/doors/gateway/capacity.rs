@@ -53,7 +53,7 @@ impl Capacity {
         let sockets_max = SOCKETS_MAX.min(budget.bytes() / 2 / OUTPUT_BYTES_MAX);
         Ok(Self {
             budget,
-            slots: ConnectionSlots::new(budget.connections(CONNECTIONS_MAX, 1)),
+            slots: ConnectionSlots::new(budget.connections_max(CONNECTIONS_MAX, 1)),
             worker: BodyWorker::start()?,
             full_nodes: FullNodes::new(endpoints),
             pool: MemoryPool::new(budget.bytes() / 8 * 3),

@@ -53,14 +53,14 @@ impl Key {
 /// Sends the commands that have idempotency keys, and limits how many are in flight.
 pub(super) struct KeyedPosts {
     lifetime: Duration,
-    under_way: Semaphore,
+    permits: Semaphore,
 }
 
 impl KeyedPosts {
     pub(super) const fn new(lifetime: Duration) -> Self {
         Self {
             lifetime,
-            under_way: Semaphore::const_new(KEYED_POSTS_MAX),
+            permits: Semaphore::const_new(KEYED_POSTS_MAX),
         }
     }
 
@@ -89,7 +89,7 @@ impl KeyedPosts {
         let fate = shared.call_encoded_once(key, operation.id(), bytes).await;
         if let Fate::NotSent(ClientError::Refused(why)) | Fate::Refused(ClientError::Refused(why)) =
             &fate
-            && let Some(failure) = explained(*why)
+            && let Some(failure) = translate_refusal(*why)
         {
             return Err(failure);
         }
@@ -97,7 +97,7 @@ impl KeyedPosts {
     }
 
     fn acquire_permit(&self) -> Result<SemaphorePermit<'_>, Failure> {
-        self.under_way.try_acquire().map_err(|_| {
+        self.permits.try_acquire().map_err(|_| {
             Cause::Unavailable.because(format!("{KEYED_POSTS_MAX} POSTs with keys are under way"))
         })
     }
@@ -105,7 +105,7 @@ impl KeyedPosts {
 
 /// Translates the refusals that have a special meaning for a command with an idempotency key. Returns `None` for other
 /// refusals.
-fn explained(refusal: Refusal) -> Option<Failure> {
+fn translate_refusal(refusal: Refusal) -> Option<Failure> {
     let meanings = [
         (
             Refusal::AttemptTooLow,

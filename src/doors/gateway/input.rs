@@ -20,7 +20,7 @@ pub(super) struct SocketRequest {
 
 /// Encodes the body of a POST. Also returns its routing key, the field of the input that selects the Raft group, if it
 /// has one.
-pub(super) fn of_body(
+pub(super) fn encode_body(
     description: &Description,
     kind: Kind,
     name: &str,
@@ -37,7 +37,7 @@ pub(super) fn of_body(
 }
 
 /// Parses and encodes a WebSocket message. Also returns the message's id as JSON text, even if the request is invalid.
-pub(super) fn of_message(
+pub(super) fn encode_message(
     description: &Description,
     message: &[u8],
 ) -> (String, Result<SocketRequest, Failure>) {
@@ -72,7 +72,7 @@ pub(super) fn of_message(
 }
 
 fn parse(text: &[u8]) -> Result<Value, Failure> {
-    if text.len() > CONTAINERS_MAX && containers(text) > CONTAINERS_MAX {
+    if text.len() > CONTAINERS_MAX && count_containers(text) > CONTAINERS_MAX {
         return Err(Cause::TooLarge.because(format!(
             "a request has at most {CONTAINERS_MAX} objects and lists"
         )));
@@ -82,7 +82,7 @@ fn parse(text: &[u8]) -> Result<Value, Failure> {
 
 /// Counts the objects and lists in JSON text. Stops where the nesting gets too deep, because the parser does not read
 /// past that point either.
-fn containers(text: &[u8]) -> usize {
+fn count_containers(text: &[u8]) -> usize {
     let (mut count, mut depth, mut is_in_string, mut is_escaped) = (0, 0_u8, false, false);
     for byte in text {
         match byte {

@@ -10,19 +10,19 @@ use margay_json::{Kind, Operation};
 use serde_json::{Map, Value, json};
 
 /// The number of keyspaces that are looked up concurrently.
-const AT_ONCE: usize = 64;
+const LOOKUPS_AT_ONCE: usize = 64;
 
 /// The note for a command that acquires something, such as a lock, until its session ends.
 pub(super) const HOLDS: &str = "holds something until its session ends, and all POSTs to a gateway share one session: \
                                 send it through the WebSocket /v1/KEYSPACE/session";
 
-const SESSION: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
+const SESSION_NOTE: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
                        messages that come back are in `x-messages`.";
 
 pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
     let (mut paths, mut schemas) = (Map::new(), Map::new());
     let mut unavailable = Vec::new();
-    for some in all.chunks(AT_ONCE) {
+    for some in all.chunks(LOOKUPS_AT_ONCE) {
         let all = join_all(some.iter().map(|it| keyspaces.find(it))).await;
         for (keyspace, served) in some.iter().zip(all) {
             let served = match served {
@@ -153,7 +153,7 @@ fn session(keyspace: &str, served: &ServedKeyspace) -> Value {
     json!({
         "operationId": format!("{keyspace}.session"),
         "tags": [keyspace],
-        "description": SESSION,
+        "description": SESSION_NOTE,
         "parameters": routing_parameters(served),
         "responses": responses,
         "x-messages": {"oneOf": [

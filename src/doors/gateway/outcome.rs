@@ -285,7 +285,7 @@ impl Output {
 
     /// Converts the output to JSON, on the worker thread if it is large. Omitted items and truncated values are first
     /// fetched through `shared`, the group's shared session.
-    pub(super) async fn write(
+    pub(super) async fn into_json(
         self,
         shared: &Session<AnyMachine>,
         worker: &BodyWorker,

@@ -35,7 +35,7 @@ impl AnswerPosition {
     }
 
     /// Returns whether the events of the log entry at `index` must be sent before this answer.
-    pub(super) fn reflects(self, index: u64) -> bool {
+    pub(super) fn comes_after(self, index: u64) -> bool {
         index < self.index + u64::from(self.is_query)
     }
 }

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_may_be_any_bytes_and_no_parameter_is_passed_over() {
+    fn a_key_may_be_any_bytes_and_bad_parameters_are_rejected() {
         let read = |query| Parameters::of_url(Some(query), &["key", "level"]);
         assert_eq!(read("key=a+%FF%2B").unwrap().key.unwrap(), b"a \xff+");
         for (query, told) in [

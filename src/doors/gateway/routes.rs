@@ -155,7 +155,7 @@ impl Routes {
     ) -> Result<Response, Failure> {
         // Read the body first, because a client that is still sending would miss an error response.
         let (body, _reservation) = self
-            .body(&mut request)
+            .read_body(&mut request)
             .await
             .inspect_err(|it| self.metrics.note(&Err(it.clone())))?;
         let uri = request.uri().clone();
@@ -183,8 +183,8 @@ impl Routes {
         let keyspaces = &self.keyspaces;
         match route {
             Route::Call(keyspace, kind, name) => {
-                // By POST, every command needs `write`. Only a WebSocket accepts the commands that a machine allows for
-                // readers, such as a subscription to events.
+                // By POST, every command needs `write`. Only a WebSocket accepts the commands that a machine allows
+                // for readers, such as a subscription to events.
                 let role = if kind == Kind::Query {
                     Role::Read
                 } else {
@@ -211,7 +211,7 @@ impl Routes {
             Route::Health if keyspaces.client.state() == ClientState::Connected => Ok(
                 with_content_type(StatusCode::OK, JSON, "{\"status\":\"connected\"}\n".into()),
             ),
-            Route::Health => Err(unreached()),
+            Route::Health => Err(no_node_failure()),
         }
     }
 
@@ -269,7 +269,7 @@ impl Routes {
         let encode = {
             let (description, name, body) =
                 (Arc::clone(description), name.to_owned(), body.clone());
-            move || input::of_body(&description, kind, &name, &body)
+            move || input::encode_body(&description, kind, &name, &body)
         };
         let (bytes, key) = worker
             .run(body.len() > SMALL_BYTES_MAX, encode)
@@ -308,17 +308,17 @@ impl Routes {
                 Some(key) => {
                     Box::pin(self.keyed.call(&session, key, (operation, bytes), until)).await?
                 }
-                None => self.command(&session, operation, &bytes, until).await?,
+                None => self.run_command(&session, operation, &bytes, until).await?,
             };
             let mut outcome =
                 pending.on_fate(fate, until == Until::Received, self.capacity.reserve());
             outcome::name_full_nodes(&mut outcome, &self.capacity.full_nodes, client).await;
             outcome?
         };
-        Box::pin(output.write(&session, worker, session.token().await.ok())).await
+        Box::pin(output.into_json(&session, worker, session.token().await.ok())).await
     }
 
-    async fn command(
+    async fn run_command(
         &self,
         shared: &Session<AnyMachine>,
         operation: &Operation,
@@ -330,7 +330,7 @@ impl Routes {
             // Wait for a connection first. Once the session has the command, a timeout could only be reported as
             // `unknown`.
             let reached = timeout(limit, client.changed(ClientState::Suspended));
-            Box::pin(reached).await.map_err(|_| unreached())?;
+            Box::pin(reached).await.map_err(|_| no_node_failure())?;
         }
         if until == Until::Applied {
             return Ok(shared
@@ -379,7 +379,7 @@ impl Routes {
     /// Reads the body of a request. A refused body is still read up to `DRAINED_BYTES_MAX`. It is not read at all if
     /// its announced size exceeds that limit, or if it is too large and the client waits for `100 Continue` before
     /// sending it.
-    async fn body(&self, request: &mut Request) -> Result<(Bytes, Reservation), Failure> {
+    async fn read_body(&self, request: &mut Request) -> Result<(Bytes, Reservation), Failure> {
         let too_large =
             || Cause::TooLarge.because(format!("a body has at most {BODY_BYTES_MAX} bytes"));
         let size = usize::try_from(request.body().size_hint().exact().unwrap_or_default())
@@ -429,7 +429,7 @@ fn parameters_of(
     Ok(parameters)
 }
 
-fn unreached() -> Failure {
+fn no_node_failure() -> Failure {
     Cause::Unavailable.because("no node can be reached")
 }
 

@@ -41,7 +41,7 @@ use tokio_tungstenite::tungstenite::protocol::{self, CloseFrame, WebSocketConfig
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 /// The number of timed pings that are sent within `silence_max`, the time for which a client may be silent.
-const PINGS: u32 = 4;
+const PINGS_PER_SILENCE: u32 = 4;
 
 /// An extra ping is sent after every `MESSAGES_PER_PING` messages. A timed ping queues behind all unread messages, so a
 /// client that is working through a long backlog would otherwise seem silent.
@@ -173,7 +173,7 @@ impl SocketLoop {
         let session = self.socket.session.id().number();
         self.send_json(json!({"type": "opened", "session": session}))
             .await?;
-        let (mut ticks, mut silent_ticks) = (interval(self.silence_max / PINGS), 0);
+        let (mut ticks, mut silent_ticks) = (interval(self.silence_max / PINGS_PER_SILENCE), 0);
         // Do not make up for missed ticks, because a pause of the gateway must not count as silence of the client.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -189,8 +189,8 @@ impl SocketLoop {
                 }
                 _ = ticks.tick() => {
                     silent_ticks += u32::from(has_capacity && !self.stream.get_ref().is_waiting());
-                    if silent_ticks > PINGS {
-                        return Err(self.silence());
+                    if silent_ticks > PINGS_PER_SILENCE {
+                        return Err(self.silence_reason());
                     }
                     self.feed(Message::Ping(bytes::Bytes::new())).await?;
                 }
@@ -201,7 +201,7 @@ impl SocketLoop {
                 event = self.socket.events.next() => self.on_event(event).await?,
                 () = ready(()), if !self.is_flushed => {
                     let flushed = timeout(self.silence_max, self.stream.flush()).await;
-                    flushed.map_err(|_| self.silence())?.map_err(broken)?;
+                    flushed.map_err(|_| self.silence_reason())?.map_err(close_reason_of)?;
                     self.is_flushed = true;
                 }
             }
@@ -215,7 +215,7 @@ impl SocketLoop {
         &mut self,
         message: Option<Result<Message, Error>>,
     ) -> Result<(), CloseReason> {
-        let message = message.transpose().map_err(broken)?;
+        let message = message.transpose().map_err(close_reason_of)?;
         self.stream
             .get_mut()
             .on_message(message.as_ref().map_or(0, Message::len));
@@ -229,7 +229,7 @@ impl SocketLoop {
         };
         let (size, description) = (bytes.len(), Arc::clone(&self.socket.served.description));
         let read = self.capacity.worker.run(size > SMALL_BYTES_MAX, move || {
-            input::of_message(&description, &bytes)
+            input::encode_message(&description, &bytes)
         });
         let (id, request) = read
             .await
@@ -397,7 +397,7 @@ impl SocketLoop {
             // Waiting here is safe, because no other answer or event can be sent meanwhile.
             outcome::name_full_nodes(&mut outcome, &self.capacity.full_nodes, &self.client).await;
             while (self.socket.events.unread_index())
-                .is_some_and(|it| position.reflects(it.number()))
+                .is_some_and(|it| position.comes_after(it.number()))
                 && let Some(event) = self.socket.events.next().await
             {
                 self.send_event(event).await?;
@@ -418,7 +418,7 @@ impl SocketLoop {
                     true => self.capacity.posted_queries.acquire().await.ok(),
                     false => None,
                 };
-                Box::pin(output.write(&self.socket.shared, &self.capacity.worker, token)).await
+                Box::pin(output.into_json(&self.socket.shared, &self.capacity.worker, token)).await
             }
             Err(failure) => Err(failure),
         };
@@ -446,10 +446,11 @@ impl SocketLoop {
             self.stream.feed(message).await
         });
         let fed = fed.await;
-        fed.map_err(|_| self.silence())?.map_err(broken)
+        fed.map_err(|_| self.silence_reason())?
+            .map_err(close_reason_of)
     }
 
-    fn silence(&self) -> CloseReason {
+    fn silence_reason(&self) -> CloseReason {
         let reason = format!("the client has not read for {:?}", self.silence_max);
         (CloseCode::Policy, reason)
     }
@@ -491,7 +492,7 @@ impl SocketLoop {
     }
 }
 
-fn broken(error: Error) -> CloseReason {
+fn close_reason_of(error: Error) -> CloseReason {
     if matches!(error, Error::Capacity(_)) {
         let reason = format!("a message has at most {BODY_BYTES_MAX} bytes");
         return (CloseCode::Size, reason);

@@ -17,7 +17,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The first version of the machine in which a full log drops records of the principal with the most records.
-const SHARED_SINCE: u32 = 11;
+const FAIR_DROPPING_SINCE: u32 = 11;
 
 /// The audit log. Its records are numbered in the order in which they were stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ impl Audit {
         self.stored.get(&boot_id).copied().unwrap_or(0)
     }
 
-    fn next(&self) -> u64 {
+    fn next_number(&self) -> u64 {
         self.records.last().map_or(1, |(number, _)| number + 1)
     }
 
@@ -43,10 +43,10 @@ impl Audit {
             let (boot_id, count) = record.id;
             if count > self.stored(boot_id) {
                 self.stored.insert(boot_id, count);
-                self.records.insert(self.next(), record);
+                self.records.insert(self.next_number(), record);
             }
-            if version < SHARED_SINCE {
-                self.drop_record(self.next().saturating_sub(AUDIT_RECORDS_MAX + 1));
+            if version < FAIR_DROPPING_SINCE {
+                self.drop_record(self.next_number().saturating_sub(AUDIT_RECORDS_MAX + 1));
             }
         }
         self.surplus()
@@ -129,7 +129,7 @@ mod tests {
         for boot_id in 0..AUDIT_RECORDS_MAX + 10 {
             let mut record = AuditRecord::default();
             record.id = (ProcessLife::new(boot_id), 1);
-            audit.append(vec![record.clone(), record], SHARED_SINCE);
+            audit.append(vec![record.clone(), record], FAIR_DROPPING_SINCE);
         }
         let counts = [audit.records.len(), audit.stored.len()];
         assert_eq!(counts.map(|it| it as u64), [AUDIT_RECORDS_MAX; 2]);
@@ -141,7 +141,10 @@ mod tests {
 
     #[test]
     fn a_flood_of_one_principal_pushes_out_only_its_own_records() {
-        for (version, oldest) in [(SHARED_SINCE, "root"), (SHARED_SINCE - 1, "flood")] {
+        for (version, oldest) in [
+            (FAIR_DROPPING_SINCE, "root"),
+            (FAIR_DROPPING_SINCE - 1, "flood"),
+        ] {
             let record = |count: u64| {
                 let mut record = AuditRecord::default();
                 record.id = (ProcessLife::new(1), count);

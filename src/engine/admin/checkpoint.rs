@@ -325,7 +325,7 @@ mod tests {
             System::write_old(version, &system.freeze(), &mut bytes);
             let read = System::restore_old(version, Founding::default(), &bytes).unwrap();
             let era = if version > 6 { 5 } else { 0 };
-            assert_eq!(read.eras.next_of("jobs"), era, "version {version}");
+            assert_eq!(read.eras.next_era_for("jobs"), era, "version {version}");
         }
         let mut without = Vec::new();
         System::write_old(6, &system.freeze(), &mut without);

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The first version of the machine that gives stamps to groups and can delete keyspaces.
-const VERSION: u32 = 4;
+const DELETION_SINCE: u32 = 4;
 
 /// The maximum number of keyspace deletions that group 0 remembers. Beyond it, the oldest deletion is forgotten. A node
 /// that was down during a forgotten deletion does not delete the affected replicas. They stay on its disk, unused.
@@ -65,7 +65,7 @@ impl System {
     /// Records the stamp for the groups of a newly created keyspace. Does nothing if `version` has no stamps.
     pub(super) fn stamp(&mut self, created: &KeyspaceCreated, time: LogTime, version: u32) {
         if let KeyspaceCreated::Created(keyspace) = created
-            && version >= VERSION
+            && version >= DELETION_SINCE
         {
             let stamp = stamp_of(keyspace.created, time);
             self.stamps.insert(keyspace.name.clone(), stamp);
@@ -103,7 +103,7 @@ fn stamp_of(created: Index, time: LogTime) -> Stamp {
 impl Apply<KeyspaceDelete> for System {
     type Output = KeyspaceDeleted;
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
-    const SINCE: u32 = VERSION;
+    const SINCE: u32 = DELETION_SINCE;
 
     fn apply(
         &mut self,
@@ -119,7 +119,7 @@ impl Apply<KeyspaceDelete> for System {
             self.deletions.add(commit.index, origin);
         }
         if context.version() >= eras::VERSION {
-            let recoveries = self.recoveries_of(&keyspace);
+            let recoveries = self.recovery_count_of(&keyspace);
             let settings = self.creation_settings.get(&name).map(|it| &it.settings[..]);
             self.eras.on_deleted(&name, settings, recoveries);
         }
@@ -158,7 +158,7 @@ impl Answer<LastGroup> for System {
     type Output<'a> = GroupId;
 
     fn answer(&self, _: LastGroup, _: &View) -> GroupId {
-        GroupId::new(self.next_group() - 1)
+        GroupId::new(self.next_group_id() - 1)
     }
 }
 

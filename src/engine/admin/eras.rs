@@ -17,11 +17,11 @@ pub(super) const VERSION: u32 = 7;
 
 /// The gap between the last known era of a deleted keyspace and the first era of a new keyspace with the same name. It
 /// leaves one era unused, in case a group had a forced recovery that it had not reported yet.
-const ERAS_BETWEEN: u32 = 2;
+const ERA_GAP: u32 = 2;
 
 /// The number of eras that are skipped after a forced recovery of group 0. Keyspaces that group 0 forgot in the
 /// recovery may have used them.
-const ERAS_FORGOTTEN: u32 = 16;
+const ERAS_SKIPPED: u32 = 16;
 
 /// The lowest eras in which new keyspaces may begin.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -44,25 +44,25 @@ pub(super) fn first_era_after(first: u32, recoveries: usize) -> u32 {
     // A forced recovery usually advances the era by one. But a group that restarts empty skips two eras for each of its
     // recoveries, and group 0 does not know which kind each recovery was.
     let last = first.saturating_add(u32::try_from(2 * recoveries).unwrap_or(u32::MAX));
-    last.saturating_add(ERAS_BETWEEN)
+    last.saturating_add(ERA_GAP)
 }
 
 impl Eras {
     /// Returns the encoded settings for a new keyspace, with the era raised to the lowest that `name` allows. Returns
     /// `None` if the era in `requested` is already high enough.
-    pub(super) fn settings_of(&self, name: &str, requested: &Settings<'_>) -> Option<Vec<u8>> {
-        let era = self.next_of(name);
+    pub(super) fn raised_settings(&self, name: &str, requested: &Settings<'_>) -> Option<Vec<u8>> {
+        let era = self.next_era_for(name);
         (era > requested.era()).then(|| requested.encode_in_era(era))
     }
 
     /// Returns the lowest era in which a new keyspace with this name may begin.
-    pub(super) fn next_of(&self, name: &str) -> u32 {
+    pub(super) fn next_era_for(&self, name: &str) -> u32 {
         let next = self.next.get(&hash_of(name)).copied().unwrap_or(0);
         next.max(self.least)
     }
 
     /// Returns an era above those of all deleted keyspaces, whatever their names.
-    pub(super) fn next_of_all(&self) -> u32 {
+    pub(super) fn next_era_for_any(&self) -> u32 {
         let next = self.next.iter().map(|(_, era)| *era);
         next.fold(self.least, u32::max)
     }
@@ -82,7 +82,7 @@ impl Eras {
         let known = self.next.iter().map(|(_, era)| *era).chain(living);
         self.least = known
             .fold(self.least, u32::max)
-            .saturating_add(ERAS_FORGOTTEN);
+            .saturating_add(ERAS_SKIPPED);
     }
 }
 

@@ -110,7 +110,7 @@ impl System {
 
     /// Chooses the members of a group for a command that names none. They are consecutive nodes, and the starting node
     /// depends on the group id, so that the replicas are spread over the cluster.
-    fn members(&self, group: GroupId, replicas: u16) -> Vec<CreationMember> {
+    fn default_members(&self, group: GroupId, replicas: u16) -> Vec<CreationMember> {
         let first = group.number() as usize;
         let mut members: Vec<CreationMember> = (0..usize::from(replicas))
             .filter_map(|offset| self.nodes.get((first + offset) % self.nodes.len()))
@@ -144,7 +144,7 @@ impl System {
 
     /// Returns the id for the next new group, which is above the ids of all existing and deleted groups. Id 0 belongs
     /// to the metadata group itself.
-    pub(super) fn next_group(&self) -> u32 {
+    pub(super) fn next_group_id(&self) -> u32 {
         let last = self.groups.last().map_or(0, |(last, _)| *last);
         last.max(self.deletions.last_group) + 1
     }
@@ -166,7 +166,7 @@ impl System {
         if let Err(refusal) = self.check(&wanted, replicas, chosen) {
             return KeyspaceCreated::Refused(refusal);
         }
-        let first = self.next_group();
+        let first = self.next_group_id();
         let groups: Vec<GroupId> = (first..first + wanted.groups).map(GroupId::new).collect();
         for (at, group) in groups.iter().enumerate() {
             let creation = Creation {
@@ -178,7 +178,7 @@ impl System {
                 options: wanted.options.clone(),
                 members: match chosen {
                     Some(all) => self.chosen_members(&all[at]),
-                    None => self.members(*group, replicas),
+                    None => self.default_members(*group, replicas),
                 },
             };
             self.groups.insert(group.number(), creation);
@@ -211,14 +211,14 @@ impl System {
             asked: &asked.options,
             with_defaults: in_force.options,
         };
-        if let Some(existing) = self.existing(&asked, options, keys) {
+        if let Some(existing) = self.answer_if_exists(&asked, options, keys) {
             return existing;
         }
         if let Err(refusal) = self.check_bounds(&asked, &settings) {
             return KeyspaceCreated::Refused(refusal);
         }
         let machine_version = in_force.machine_version;
-        let later = self.eras.settings_of(&asked.name, &in_force);
+        let later = self.eras.raised_settings(&asked.name, &in_force);
         let settings = later.unwrap_or(settings);
         let mut wanted = KeyspaceCreate {
             machine_version,
@@ -267,7 +267,7 @@ impl System {
 
     /// Returns the answer to a request whose keyspace name is taken: `Existed` if the existing keyspace matches the
     /// request, and a refusal otherwise. Returns `None` if the name is free.
-    pub(super) fn existing(
+    pub(super) fn answer_if_exists(
         &self,
         wanted: &KeyspaceCreate,
         options: ExpectedOptions<'_>,
@@ -343,7 +343,7 @@ impl Apply<KeyspaceCreate> for System {
         context: &mut Context<Self>,
     ) -> KeyspaceCreated {
         let wanted = commit.command;
-        if let Some(existing) = self.existing(
+        if let Some(existing) = self.answer_if_exists(
             &wanted,
             ExpectedOptions::Ignored,
             KeyDistribution::InFirstGroup,

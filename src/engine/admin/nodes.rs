@@ -113,23 +113,23 @@ impl Table {
                 (row.zone, row.state, row.since) = (zone, Joining, index);
                 self.join(row)
             }
-            NodeChange::Activate(node) => self.step(node, &[Joining], Active),
+            NodeChange::Activate(node) => self.transition(node, &[Joining], Active),
             NodeChange::Zone(node, zone) => {
                 check_zone(&zone)?;
                 self.member(node)?.zone = zone;
                 Ok(())
             }
-            NodeChange::Move(addresses) => self.move_all(&addresses),
-            NodeChange::Drain(node) => self.step(node, &[Active], Draining),
-            NodeChange::Undrain(node) => self.step(node, &[Draining, Leaving], Active),
+            NodeChange::Move(addresses) => self.change_addresses(&addresses),
+            NodeChange::Drain(node) => self.transition(node, &[Active], Draining),
+            NodeChange::Undrain(node) => self.transition(node, &[Draining, Leaving], Active),
             NodeChange::Leave(node) if self.row(node)?.end == Some(NodeEnd::Left) => Ok(()),
             NodeChange::Leave(node) => {
-                self.step(node, &[Joining, Active, Draining], Leaving)?;
+                self.transition(node, &[Joining, Active, Draining], Leaving)?;
                 let stays = self.members().any(|row| row.state != Leaving);
                 stays.then_some(()).ok_or(NodeRefusal::LastNode)
             }
             NodeChange::Release(node) => {
-                self.step(node, &[], Leaving)?;
+                self.transition(node, &[], Leaving)?;
                 self.row(node)?.end_as(NodeEnd::Left);
                 Ok(())
             }
@@ -155,7 +155,7 @@ impl Table {
     }
 
     /// Moves a node from any of the states `from` to the state `to`. Also succeeds if the node is already in `to`.
-    fn step(
+    fn transition(
         &mut self,
         node: Incarnation,
         from: &[NodeState],
@@ -203,7 +203,7 @@ impl Table {
 
     /// Changes the addresses of several nodes at once. Nodes may swap addresses, so duplicates are checked only after
     /// all changes are made.
-    fn move_all(&mut self, addresses: &[NodeAddress]) -> Result<(), NodeRefusal> {
+    fn change_addresses(&mut self, addresses: &[NodeAddress]) -> Result<(), NodeRefusal> {
         for new in addresses {
             check_address("address", &new.address).map_err(invalid)?;
             new.apply_to(&mut self.rows);

@@ -60,7 +60,7 @@ impl Placements {
 }
 
 /// Returns the unconfirmed placement of a group that still has the members with which it was created.
-fn first_of(creation: &Creation) -> (Wanted, Actual) {
+fn initial_placement(creation: &Creation) -> (Wanted, Actual) {
     let (mut wanted, mut actual) = (Wanted::default(), Actual::default());
     let members = creation.members.iter();
     actual.voters = members.map(|it| (it.replica, it.node)).collect();
@@ -74,13 +74,13 @@ impl System {
     /// Returns the wanted and actual members of a group, or `None` if the group does not exist.
     fn record_of(&self, group: GroupId) -> Option<(Wanted, Actual)> {
         let known = self.placements.groups.get(&group.number()).cloned();
-        let first = || self.groups.get(&group.number()).map(first_of);
+        let first = || self.groups.get(&group.number()).map(initial_placement);
         let system = || (group == GroupId::SYSTEM).then(Default::default);
         known.or_else(first).or_else(system)
     }
 
     /// Returns the highest number of forced recoveries that any group of `keyspace` has reported.
-    pub(super) fn recoveries_of(&self, keyspace: &Keyspace) -> usize {
+    pub(super) fn recovery_count_of(&self, keyspace: &Keyspace) -> usize {
         let groups = keyspace.groups.iter();
         let known = groups.filter_map(|group| self.placements.groups.get(&group.number()));
         let counts = known.map(|(_, actual)| actual.revision.history.recoveries().len());
@@ -139,7 +139,7 @@ impl System {
     }
 
     /// Returns a group's entry for the cluster map that clients receive. It lists the actual members.
-    pub(super) fn group_of(&self, creation: &Creation) -> DirectoryGroup {
+    pub(super) fn map_entry_of(&self, creation: &Creation) -> DirectoryGroup {
         let known = self.placements.groups.get(&creation.group.number());
         let (mut members, recovery_count): (Vec<NodeId>, _) = match known {
             Some((_, actual)) => (
@@ -224,7 +224,7 @@ impl Answer<PlacementsRead> for System {
     fn answer(&self, query: PlacementsRead, _: &View) -> PlacementList {
         let mut list = PlacementList::default();
         list.reshaped = self.changed().max(self.placements.replaced);
-        list.next_group = self.next_group();
+        list.next_group = self.next_group_id();
         list.founder_count = u16::try_from(self.founders.len()).unwrap_or(u16::MAX);
         list.rows = self.table().rows;
         let settings = self.placements.settings.iter();

@@ -14,7 +14,7 @@ use margay_machine::{Answer, Apply, Commit, Context, Host, Settings, View, era_o
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace, Seed};
 use margay_wire::admin::{KeyspaceCreated, KeyspaceRefusal};
 
-fn keys_of(restore: &KeyspaceRestore) -> KeyDistribution {
+fn distribution_of(restore: &KeyspaceRestore) -> KeyDistribution {
     restore
         .spread
         .map_or(KeyDistribution::InFirstGroup, |_| KeyDistribution::Spread)
@@ -44,7 +44,7 @@ impl System {
         };
         let replicas = creations().next().map_or(0, |it| it.members.len());
         let replicas = u16::try_from(replicas).unwrap_or(u16::MAX);
-        let are_spread = keys_of(restore).are_spread_over(asked.groups);
+        let are_spread = distribution_of(restore).are_spread_over(asked.groups);
         Some(
             if seed.era < restore.era.saturating_add(Host::CLOSED_ERAS) {
                 KeyspaceRestored::EarlierEra
@@ -67,10 +67,10 @@ impl System {
     /// Before it opens, the keyspace runs in the preceding `CLOSED_ERAS` eras. Those may overlap with the eras of other
     /// keyspaces, because no client gets a fencing token in them.
     fn opening_era(&self, restore: &KeyspaceRestore) -> u32 {
-        let own = self.eras.next_of(&restore.asked.name).max(restore.era);
+        let own = self.eras.next_era_for(&restore.asked.name).max(restore.era);
         let least = own
             .saturating_add(Host::CLOSED_ERAS)
-            .max(self.eras.next_of_all());
+            .max(self.eras.next_era_for_any());
         let above_all_but = |spared: Option<u32>| {
             let living = self
                 .keyspaces
@@ -78,7 +78,7 @@ impl System {
                 .map(|(name, it)| (self.first_era_of(name), it));
             let others = living.filter(|(first, _)| Some(*first) != spared);
             others
-                .map(|(first, it)| eras::first_era_after(first, self.recoveries_of(it)))
+                .map(|(first, it)| eras::first_era_after(first, self.recovery_count_of(it)))
                 .fold(least, u32::max)
         };
         let shared = restore.beside.as_ref().map(|name| self.first_era_of(name));
@@ -129,7 +129,7 @@ impl Apply<RestorePlace> for System {
             return KeyspaceRestored::NoEraLeft;
         }
         place.found.settings = settings.encode_in_era(era);
-        let (keys, version) = (keys_of(&restore), context.version());
+        let (keys, version) = (distribution_of(&restore), context.version());
         let created = self.create_with_members(commit.index, commit.time, place, keys, version);
         if let KeyspaceCreated::Created(keyspace) = &created {
             for (group, state) in keyspace.groups.iter().zip(restore.states) {

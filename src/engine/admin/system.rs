@@ -257,7 +257,7 @@ impl Answer<Directory> for System {
             groups: self
                 .groups
                 .iter()
-                .map(|(_, creation)| self.group_of(creation))
+                .map(|(_, creation)| self.map_entry_of(creation))
                 .collect(),
         }
     }

@@ -286,7 +286,7 @@ fn a_keyspace_that_is_there_is_asked_for_again_with_the_same_options_only() {
             asked,
             with_defaults,
         };
-        system.existing(&wanted(asked), options, KeyDistribution::InFirstGroup)
+        system.answer_if_exists(&wanted(asked), options, KeyDistribution::InFirstGroup)
     };
     assert_eq!(again(&[7]), Some(KeyspaceCreated::Existed(keyspace)));
     let refused = KeyspaceCreated::Refused(KeyspaceRefusal::Exists);

@@ -52,7 +52,7 @@ impl Failure {
     /// Write commands as `margay ...`. They are printed with the name that this program was started with.
     #[must_use]
     pub fn remedy(self, remedy: impl fmt::Display) -> Self {
-        self.with(REMEDY, program::commands(&remedy.to_string()))
+        self.with(REMEDY, program::rename_commands(&remedy.to_string()))
     }
 
     /// Returns a one-line summary for use in lists: the title of the code, followed by each fact whose key is `reason`.
@@ -76,7 +76,7 @@ impl Failure {
 
     /// Returns the first remedy, if there is any.
     #[must_use]
-    pub fn advice(&self) -> Option<&str> {
+    pub fn first_remedy(&self) -> Option<&str> {
         self.remedies().next()
     }
 
@@ -108,7 +108,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "margay: {} {}", self.code, self.code.title())?;
-        let explain = program::commands(&format!("margay explain {}", self.code));
+        let explain = program::rename_commands(&format!("margay explain {}", self.code));
         let more = (MORE, explain.as_str());
         let facts = self.facts.iter().map(|(key, value)| (*key, value.as_str()));
         let rows: Vec<(&str, &str)> = facts.chain([more]).collect();

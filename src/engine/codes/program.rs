@@ -23,11 +23,11 @@ fn started_as() -> &'static str {
 }
 
 /// Replaces `margay` in the commands of a text with the name that this program was started with.
-pub fn commands(text: &str) -> String {
+pub fn rename_commands(text: &str) -> String {
     renamed(text, started_as())
 }
 
-/// Replaces `margay` like [`commands`], but omits the directory of the program, as usage lines do.
+/// Replaces `margay` like [`rename_commands`], but omits the directory of the program, as usage lines do.
 pub fn short_commands(text: &str) -> String {
     renamed(text, name())
 }

@@ -14,7 +14,7 @@ pub const AUDIT_REPEAT_NS: u64 = 1_000_000_000;
 /// A principal must leave `1 / SESSIONS_RESERVED_SHARE` of a group's session limit to other principals. Its further
 /// sessions are refused with `TooManySessions`.
 /// Test: `one_principal_cannot_take_all_sessions_of_a_group`.
-pub const SESSIONS_RESERVED_SHARE: u32 = 4;
+pub const SESSIONS_RESERVED_DIVISOR: u32 = 4;
 /// `margay health` reports a group as full when its state has reached this fraction of any of the state machine's
 /// limits.
 /// Test: `health_tells_that_a_store_is_full_until_it_has_room`.

@@ -38,7 +38,7 @@ pub const KEPT_REPAIR_TIMEOUT_NS: u64 = 2_000_000_000;
 pub const STREAM_RESUME_NS: u64 = 30_000_000_000;
 /// A log retains a limited number of old entries for a member that is behind. `1 / LAG_KEPT_SHARE` of the size of the
 /// group's kept entries is added to that limit.
-pub const LAG_KEPT_SHARE: u64 = 4;
+pub const LAG_KEPT_DIVISOR: u64 = 4;
 /// Relocation normally starts only when kept entries tie up more than twice their size, plus this many segments.
 /// Test: `one_old_entry_holds_no_other_segment`.
 pub const KEPT_ALLOWANCE_SEGMENTS: usize = 2;

@@ -53,7 +53,7 @@ pub const MEMORY_EXHAUSTED_PERCENT: u64 = 94;
 pub const MEMORY_CRITICAL_PERCENT: u64 = 97;
 /// When memory is exhausted, a node first shrinks the cache of each log to `1 / SHRUNK_CACHE_SHARE` of its normal size.
 /// Test: `an_exhausted_node_gives_up_the_cache_of_its_log_and_does_not_grow_into_it`.
-pub const SHRUNK_CACHE_SHARE: usize = 8;
+pub const SHRUNK_CACHE_DIVISOR: usize = 8;
 /// Ticks between the unloading of two states while memory stays exhausted. Freed memory takes a moment to show in the
 /// measurement.
 pub const UNLOAD_TICKS: u64 = 150;

@@ -15,7 +15,7 @@ pub const GATHER_TIMEOUT_TICKS: u64 = 100;
 /// Maximum number of bootstrap requests (requests to form a new cluster) that wait at a node for their answer. More are
 /// refused with `Overloaded`.
 /// Test: `founders_who_wait_are_bounded`.
-pub const WAITING_FOUNDERS_MAX: usize = 64;
+pub const WAITING_BOOTSTRAPS_MAX: usize = 64;
 /// Maximum size of the options of a group's state machine. A change to larger options is refused with `BadRequest`. For
 /// a new keyspace, see `admin::system::SETTINGS_BYTES_MAX`.
 /// Test: `options_are_refused_with_a_reason`.

@@ -16,8 +16,8 @@ use margay_raft::WriteId;
 use std::time::Duration;
 
 /// A directory may take at most `1 / DIRECTORY_SHARE` of the largest batch size.
-const DIRECTORY_SHARE: usize = 64;
-const _: () = assert!(limits::BATCH_BYTES_MAX / DIRECTORY_SHARE == limits::DIRECTORY_BYTES_MAX);
+const DIRECTORY_DIVISOR: usize = 64;
+const _: () = assert!(limits::BATCH_BYTES_MAX / DIRECTORY_DIVISOR == limits::DIRECTORY_BYTES_MAX);
 
 /// Settings of one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ impl LogOptions {
     /// batch is closed when its directory is full.
     #[must_use]
     pub fn runs_max(&self) -> usize {
-        let bytes = (self.batch_bytes_max / DIRECTORY_SHARE).min(limits::DIRECTORY_BYTES_MAX);
+        let bytes = (self.batch_bytes_max / DIRECTORY_DIVISOR).min(limits::DIRECTORY_BYTES_MAX);
         (bytes - DIRECTORY_HEADER_BYTES) / RUN_BYTES
     }
 
@@ -130,14 +130,14 @@ impl LogOptions {
     }
 
     /// Returns the number of segments in an almost empty log: one in use, the spares, and the reserve.
-    fn segments_ready(&self) -> usize {
+    fn segments_min(&self) -> usize {
         self.spares + limits::RESERVE_SEGMENTS + 1
     }
 
     /// Returns the disk space that an almost empty log takes once all its spare segments exist.
     #[must_use]
     pub fn ready_bytes(&self) -> u64 {
-        self.segments_ready() as u64 * self.segment_bytes
+        self.segments_min() as u64 * self.segment_bytes
     }
 
     /// Checks that the options are consistent.
@@ -191,7 +191,7 @@ impl LogOptions {
             self.pool_bytes
         );
         assert!(
-            self.segments_max >= self.segments_ready(),
+            self.segments_max >= self.segments_min(),
             "no room for spares and a segment in use"
         );
         assert!(

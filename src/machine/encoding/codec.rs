@@ -235,17 +235,18 @@ mod through_serde {
         }
     }
 
-    const FAILED: &str =
+    const UNWRITABLE_TYPE: &str =
         "postcard cannot write this type: `serde(flatten)`, for one, has no known length";
 
     impl<T: serde::Serialize> Encode for T {
         fn encode(&self, out: &mut Vec<u8>) {
-            postcard::serialize_with_flavor(self, AppendFlavor(out)).expect(FAILED);
+            postcard::serialize_with_flavor(self, AppendFlavor(out)).expect(UNWRITABLE_TYPE);
         }
 
         fn encode_to(&self, sink: &mut dyn Sink) {
             let buffer = Vec::with_capacity(BUFFER_BYTES);
-            postcard::serialize_with_flavor(self, SinkFlavor { sink, buffer }).expect(FAILED);
+            postcard::serialize_with_flavor(self, SinkFlavor { sink, buffer })
+                .expect(UNWRITABLE_TYPE);
             // The bytes of a flawed value may decode as a different state. This check runs after the encoding, because
             // the sink may abort a large state early.
             if trial::run(|| self.retrace(&mut Trace::allowing_short_end())).is_err()

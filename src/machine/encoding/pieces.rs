@@ -63,7 +63,7 @@ pub struct Stream {
     /// The offset of the first unread byte in `piece`.
     at: usize,
     /// The buffer in which `take` assembles bytes that span several pieces.
-    joined: Vec<u8>,
+    spanning: Vec<u8>,
 }
 
 impl Stream {
@@ -73,7 +73,7 @@ impl Stream {
             source: Box::new(source),
             piece: Vec::new(),
             at: 0,
-            joined: Vec::new(),
+            spanning: Vec::new(),
         }
     }
 
@@ -119,17 +119,17 @@ impl Stream {
             self.at = end;
             return Ok(taken);
         }
-        self.joined.clear();
-        while self.joined.len() < length {
+        self.spanning.clear();
+        while self.spanning.len() < length {
             if !self.advance() {
                 return Err(DecodeError);
             }
-            let missing = length - self.joined.len();
+            let missing = length - self.spanning.len();
             let end = self.piece.len().min(self.at + missing);
-            self.joined.extend_from_slice(&self.piece[self.at..end]);
+            self.spanning.extend_from_slice(&self.piece[self.at..end]);
             self.at = end;
         }
-        Ok(&self.joined)
+        Ok(&self.spanning)
     }
 
     /// Reads all remaining bytes into one buffer.

@@ -29,7 +29,7 @@ pub const SKIP: OperationId = OperationId::new(0xFFFF);
 /// The size of a `CommandHeader`, in bytes.
 pub const COMMAND_HEADER_BYTES: usize = 24;
 
-const EVENTS_RECEIVED: u16 = 1;
+const EVENTS_RECEIVED_FLAG: u16 = 1;
 const LEVEL_SHIFT: u32 = 1;
 const LEVEL_MASK: u16 = 0b110;
 
@@ -167,7 +167,7 @@ impl CommandHeader {
     /// event after the header.
     #[must_use]
     pub fn with_events_received(mut self) -> Self {
-        self.flags = (self.flags.get() | EVENTS_RECEIVED).into();
+        self.flags = (self.flags.get() | EVENTS_RECEIVED_FLAG).into();
         self
     }
 
@@ -236,14 +236,14 @@ impl<'a> CommandView<'a> {
         let (header, rest) =
             CommandHeader::ref_from_prefix(payload).map_err(|_| HeaderError::Short)?;
         let flags = header.flags.get();
-        if flags & !(EVENTS_RECEIVED | LEVEL_MASK) != 0 {
+        if flags & !(EVENTS_RECEIVED_FLAG | LEVEL_MASK) != 0 {
             return Err(HeaderError::Flags);
         }
         if header.parts.get() != 0 {
             return Err(HeaderError::Parts);
         }
         let level = header.level()?;
-        let (events_received, bytes) = if flags & EVENTS_RECEIVED == 0 {
+        let (events_received, bytes) = if flags & EVENTS_RECEIVED_FLAG == 0 {
             (None, rest)
         } else {
             let (received, rest) = U64::ref_from_prefix(rest).map_err(|_| HeaderError::Short)?;

@@ -92,12 +92,12 @@ impl<'a> Input<'a> {
     pub fn decode(kind: u8, payload: &'a [u8]) -> Result<Self, InputError> {
         match kind {
             kind::COMMAND_PLAIN => Ok(Self::Command(CommandView::decode(payload)?)),
-            _ => Self::decode_rare(kind, payload),
+            _ => Self::decode_non_command(kind, payload),
         }
     }
 
     #[cold]
-    fn decode_rare(kind: u8, payload: &'a [u8]) -> Result<Self, InputError> {
+    fn decode_non_command(kind: u8, payload: &'a [u8]) -> Result<Self, InputError> {
         Ok(match kind {
             kind::NO_OP => Self::NoOp,
             kind::CONFIGURATION => Self::Configuration,

@@ -65,8 +65,8 @@ impl Host {
         effects: &mut Effects,
         mut work: impl FnMut(&mut dyn AnyMachine, CallbackScope<'_>, &mut Vec<u8>) -> T,
     ) -> Result<Option<T>, Stopped> {
-        effects.callbacks += 1;
-        let callback = Callback::new(entry.index, effects.callbacks);
+        effects.callback_count += 1;
+        let callback = Callback::new(entry.index, effects.callback_count);
         if let Some(skips) = &mut self.skips
             && skips.announced.remove(&callback)
         {
@@ -170,7 +170,7 @@ impl Host {
 
     /// Trims a session's unacknowledged events to their limits. If the host must end the session because of the
     /// overflow, notes that for the end of the entry.
-    pub(crate) fn bound_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
+    pub(crate) fn trim_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
         if !self.sessions.try_bound_events(slot, entry.time) && self.ends_overflowed_sessions() {
             let session = self.sessions.id_at(slot);
             effects.publications.note_overflow(session);
@@ -186,8 +186,8 @@ impl Host {
         entry: Entry,
         effects: &mut Effects,
     ) -> Result<(), Stopped> {
-        // Timers are the first callbacks of an entry, so `effects.callbacks` is the number of timers fired so far.
-        while effects.callbacks < TIMERS_PER_ENTRY_MAX as u64 && self.pause.is_none() {
+        // Timers are the first callbacks of an entry, so `effects.callback_count` is the number of timers fired so far.
+        while effects.callback_count < TIMERS_PER_ENTRY_MAX as u64 && self.pause.is_none() {
             let due = self.timers.as_mut().and_then(|it| it.take_due(entry.time));
             let Some((timer, periods)) = due else { break };
             let key = timer.key;

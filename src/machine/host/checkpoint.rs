@@ -168,7 +168,7 @@ impl Host {
             serial_base: (self.rules >= Rules::READERS).then_some(self.serial_base),
             live: self
                 .live()
-                .filter(|live| live.is_used() && self.rules >= Rules::KEEPING)
+                .filter(|live| live.has_ever_kept() && self.rules >= Rules::KEEPING)
                 .cloned(),
             residual: residual.expect("a guard calls what it is given"),
         })

@@ -57,7 +57,7 @@ impl Host {
             command.events_received,
         );
         if self.sessions.at(slot).event_counter > 0 {
-            self.bound_events(entry, slot, &mut answers.effects.side);
+            self.trim_events(entry, slot, &mut answers.effects.side);
         }
         match self.sessions.at(slot).sequence_status(command.sequence) {
             SequenceStatus::Duplicate if mutant::is(Mutant::DuplicateExecuted) => {
@@ -76,7 +76,7 @@ impl Host {
                 Ok(Code::NotNext)
             }
             SequenceStatus::Next => {
-                if let Err(code) = self.admit(slot, (command, output_bytes_max)) {
+                if let Err(code) = self.check_limits(slot, (command, output_bytes_max)) {
                     refuse(entry, recipient, code, answers);
                     return Ok(code);
                 }
@@ -176,10 +176,10 @@ impl Host {
             }
             None => return Ok(Code::Skipped),
         }
-        if !self.chain.has_begun(entry.index, effects) {
+        if !self.chain.is_header_intact(entry.index, effects) {
             let message = String::from("its output replaced what `encode` was to append to");
             return Err(self.fail(
-                Callback::new(entry.index, effects.callbacks),
+                Callback::new(entry.index, effects.callback_count),
                 cause,
                 message,
             ));
@@ -194,7 +194,7 @@ impl Host {
     /// Checks that the session's next command is within the window of unacknowledged commands, and that its largest
     /// possible output fits into the caches. The leader makes a stricter check before it appends a command. This one
     /// enforces the limits whatever a leader appends.
-    fn admit(
+    fn check_limits(
         &self,
         slot: Slot,
         (command, output_bytes_max): (&CommandView<'_>, usize),

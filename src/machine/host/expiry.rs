@@ -11,7 +11,7 @@ use margay_types::{LogTime, SessionId};
 
 /// While a timer is set, a tick entry is due at the latest this long after the previous entry. A change of leader can
 /// lose the log time since the last entry, and these ticks limit that loss.
-const TICK_PAUSE_NS_MAX: u64 = 60_000_000_000;
+const TICK_INTERVAL_NS_MAX: u64 = 60_000_000_000;
 
 impl Host {
     /// Returns the log time at which the leader must append a tick entry for the timers, unless it appends another
@@ -19,7 +19,7 @@ impl Host {
     #[must_use]
     pub fn tick_due(&self) -> Option<LogTime> {
         let next = self.timers.as_ref()?.next_at()?;
-        Some(next.min(self.log_time.plus_ns(TICK_PAUSE_NS_MAX)))
+        Some(next.min(self.log_time.plus_ns(TICK_INTERVAL_NS_MAX)))
     }
 
     /// Replaces the contents of `due` with at most `count_max` sessions whose expiry the leader should propose now.
@@ -36,7 +36,7 @@ impl Host {
     ) {
         due.clear();
         while due.len() < count_max {
-            let Some(session) = self.expiry.next_due(now, &self.sessions) else {
+            let Some(session) = self.expiry.take_next_due(now, &self.sessions) else {
                 return;
             };
             if !heard.contains(session) {

@@ -59,10 +59,10 @@ impl KeptState {
         if self.misuse.get().is_none() && !self.changes.dropped.borrow().is_empty() {
             self.misuse.set(Some(context));
         }
-        self.check_use()
+        self.check_no_misuse()
     }
 
-    fn check_use(&self) -> Result<(), String> {
+    fn check_no_misuse(&self) -> Result<(), String> {
         self.misuse.get().map_or(Ok(()), |context| {
             Err(format!(
                 "a kept entry was dropped in {context}; only `apply`, `on_session` and `on_timer` may release"
@@ -86,7 +86,7 @@ impl KeptState {
         version: u32,
         effects: &mut SideEffects,
     ) -> Result<(), String> {
-        self.check_use()?;
+        self.check_no_misuse()?;
         let offered = self.offered.take();
         let mut kept = self.changes.kept.borrow_mut();
         let mut dropped = self.changes.dropped.borrow_mut();
@@ -98,7 +98,7 @@ impl KeptState {
         if let Some(twice) = kept.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(format!("part {} is kept twice", twice[0].part()));
         }
-        effects.note_releases(&kept, &dropped);
+        effects.note_kept_and_released(&kept, &dropped);
         if let Some(entry) = offered.filter(|_| !kept.is_empty()) {
             self.live.keep(entry, &kept, version);
         }
@@ -174,7 +174,7 @@ impl Remains {
 
 impl SideEffects {
     /// Records the ids of the kept parts, a zero as a separator, and the ids of the released parts.
-    fn note_releases(&mut self, kept: &[PartId], released: &[PartId]) {
+    fn note_kept_and_released(&mut self, kept: &[PartId], released: &[PartId]) {
         self.is_used = true;
         let all = kept.iter().chain(&[PartId(0)]).chain(released);
         self.releases.extend(all.flat_map(|id| id.0.to_le_bytes()));

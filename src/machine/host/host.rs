@@ -87,7 +87,7 @@ pub struct Host {
     /// The index of the last entry that changed the rules or the machine's version, since this host was created.
     pub(crate) raised_at: Index,
     /// A group that was restored from a backup serves no clients while `serial_base` is below this value.
-    pub(crate) opens_at: u64,
+    pub(crate) opening_serial_base: u64,
     pub(crate) sessions: SessionTable,
     pub(crate) expiry: ExpiryQueue,
     /// The indexes of the skipped entries whose skip entry has not been applied yet.
@@ -202,22 +202,22 @@ impl Host {
     /// Creates a stopped host as a placeholder for a replica that has yet to receive the group's state.
     #[must_use]
     pub fn without_state(machine: &str) -> Self {
-        Self::waiting(machine, Index::ZERO, AWAITS_STATE)
+        Self::placeholder(machine, Index::ZERO, AWAITS_STATE)
     }
 
     /// Creates a stopped host as a placeholder for a replica whose state does not fit into the node's memory.
     #[must_use]
     pub fn without_memory(machine: &str, applied: Index) -> Self {
-        Self::waiting(machine, applied, LACKS_MEMORY)
+        Self::placeholder(machine, applied, LACKS_MEMORY)
     }
 
     /// Creates a stopped host as a placeholder for a replica whose checkpoint is still being read.
     #[must_use]
     pub fn being_built(machine: &str, applied: Index) -> Self {
-        Self::waiting(machine, applied, Stopped::BEING_BUILT)
+        Self::placeholder(machine, applied, Stopped::BEING_BUILT)
     }
 
-    fn waiting(machine: &str, applied: Index, message: &str) -> Self {
+    fn placeholder(machine: &str, applied: Index, message: &str) -> Self {
         let mut host = Self::refused(machine, applied, &HostError::Checkpoint);
         if let Some(stopped) = &mut host.stopped {
             stopped.message = message.to_string();
@@ -251,7 +251,7 @@ impl Host {
             skips: None,
             serial_base: 0,
             raised_at: Index::ZERO,
-            opens_at: 0,
+            opening_serial_base: 0,
             sessions: SessionTable::default(),
             expiry: ExpiryQueue::default(),
             chain: EffectChain::new(),

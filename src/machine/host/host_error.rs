@@ -44,7 +44,7 @@ pub enum HostError {
     Checkpoint,
     /// The state machine panicked while it was being created or restored. This variant is also used, without any panic,
     /// if the machine's types would misread the stored data. Run another binary.
-    #[error("{}{message}", cause_of(message))]
+    #[error("{}{message}", panic_prefix(message))]
     Panicked {
         /// The message of the panic, or a description of how the types differ.
         message: String,
@@ -52,22 +52,23 @@ pub enum HostError {
 }
 
 /// The prefix of the message of a `HostError::Panicked` that reports incompatible types and not a panic.
-const OTHER_TYPES: &str = "the types of the machine ";
+const TYPE_MISMATCH_PREFIX: &str = "the types of the machine ";
 
 /// The maximum number of incompatible differences between types that a message lists.
-const BREAKS_NAMED_MAX: usize = 4;
+const DIFFERENCES_LISTED_MAX: usize = 4;
 
-fn cause_of(message: &str) -> &'static str {
-    match message.starts_with(OTHER_TYPES) {
+fn panic_prefix(message: &str) -> &'static str {
+    match message.starts_with(TYPE_MISMATCH_PREFIX) {
         true => "",
         false => "the machine panicked while it was made: ",
     }
 }
 
 impl HostError {
-    pub(crate) fn of_other_types(machine: &str, breaks: &[String]) -> Self {
-        let named = breaks[..breaks.len().min(BREAKS_NAMED_MAX)].join("; ");
-        let message = alloc::format!("{OTHER_TYPES}{machine} are not those of its data: {named}");
+    pub(crate) fn of_type_mismatch(machine: &str, breaks: &[String]) -> Self {
+        let named = breaks[..breaks.len().min(DIFFERENCES_LISTED_MAX)].join("; ");
+        let message =
+            alloc::format!("{TYPE_MISMATCH_PREFIX}{machine} are not those of its data: {named}");
         Self::Panicked { message }
     }
 }

@@ -25,9 +25,9 @@ impl Host {
             self.limits.sessions_max
         );
         assert!(
-            self.sessions.floors().latest() <= self.log_time,
+            self.sessions.floors().later_floor() <= self.log_time,
             "all were heard from at {}, behind {}",
-            self.sessions.floors().latest(),
+            self.sessions.floors().later_floor(),
             self.log_time
         );
         for session in self.sessions.iter() {

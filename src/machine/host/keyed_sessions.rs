@@ -53,7 +53,7 @@ impl Host {
 
     /// Decides the result of opening the session of an idempotency key. Ended sessions are ignored, so that their keys
     /// can be used again.
-    pub(super) fn opening_of_key(&self, open: &Open) -> OpenResult {
+    pub(super) fn decide_keyed_open(&self, open: &Open) -> OpenResult {
         let Some(session) = self.sessions.of_client(open.client()) else {
             return match self.has_place_for_key(open.client()) {
                 true => OpenResult::New { replaced: None },

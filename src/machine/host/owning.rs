@@ -63,7 +63,11 @@ impl Host {
     }
 
     /// If the list of an expire entry encodes an [`Ownership`], applies it and returns `true`. Otherwise does nothing.
-    pub(super) fn try_ownership(&mut self, list: &[SessionNumber], answers: &mut Answers) -> bool {
+    pub(super) fn try_apply_ownership(
+        &mut self,
+        list: &[SessionNumber],
+        answers: &mut Answers,
+    ) -> bool {
         let read = Ownership::ref_from_bytes(list.as_bytes()).ok();
         let Some(read) = read.filter(|it| it.zero == [0; 16] && self.rules >= Rules::ACCESS) else {
             return false;

@@ -39,7 +39,7 @@ impl PausedCallback {
         effects: &mut Effects,
     ) -> Box<Self> {
         effects.side.is_paused = false;
-        effects.callbacks -= 1;
+        effects.callback_count -= 1;
         effects.clear_output();
         Box::new(Self {
             callback,

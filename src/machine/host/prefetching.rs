@@ -26,7 +26,7 @@ impl Host {
             0 => {
                 prefetch_ends(&self.chain);
                 prefetch_ends(&self.limits);
-                prefetch_ends(&self.opens_at);
+                prefetch_ends(&self.opening_serial_base);
             }
             1 => {
                 if let Some(machine) = &self.machine {

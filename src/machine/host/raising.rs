@@ -50,7 +50,7 @@ impl Host {
         (registry.guard)(new).map_err(|message| HostError::Panicked { message })?;
         let made = made.expect("a guard calls what it is given");
         host.machine = Some(made.map_err(|_| HostError::Options)?);
-        host.put_in_force(settings);
+        host.adopt_settings(settings);
         Ok(host)
     }
 
@@ -70,15 +70,15 @@ impl Host {
             .shape()
             .and_then(|it| self.type_state.compare(settings.machine_version, it));
         match compared.filter(|it| !it.breaks.is_empty()) {
-            Some(compared) => Err(HostError::of_other_types(&self.name, &compared.breaks)),
+            Some(compared) => Err(HostError::of_type_mismatch(&self.name, &compared.breaks)),
             None => Ok(()),
         }
     }
 
-    pub(crate) fn put_in_force(&mut self, settings: &Settings<'_>) {
+    pub(crate) fn adopt_settings(&mut self, settings: &Settings<'_>) {
         if settings.shape().is_some() || settings.machine_version != self.version {
             self.type_state
-                .remember(settings.machine_version, settings.shape());
+                .set_stored_shape(settings.machine_version, settings.shape());
         }
         self.rules = settings.rules;
         self.limits = settings.limits;
@@ -185,7 +185,7 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
         if let Err(error) = self.check_settings(settings) {
-            return Err(self.refuse(entry, error.to_string()));
+            return Err(self.stop_as_refused(entry, error.to_string()));
         }
         let is_raised = settings.machine_version != self.version;
         // Before `Rules::TRUST`, options cannot be altered, and different bytes only make the defaults explicit.
@@ -208,7 +208,7 @@ impl Host {
                 Some(Ok(raised)) => self.machine = Some(raised),
                 Some(Err(_)) | None => {
                     let message = HostError::Options.to_string();
-                    return Err(self.refuse(entry, message));
+                    return Err(self.stop_as_refused(entry, message));
                 }
             }
         }
@@ -217,7 +217,7 @@ impl Host {
         }
         let base_before = self.serial_base;
         let options_before = Arc::clone(&self.options);
-        self.put_in_force(settings);
+        self.adopt_settings(settings);
         if is_altered && !is_raised && mutant::is(Mutant::OptionsForgotten) {
             self.options = options_before;
         }
@@ -227,7 +227,7 @@ impl Host {
         Ok(Code::Output)
     }
 
-    fn refuse(&mut self, entry: Entry, message: String) -> Stopped {
+    fn stop_as_refused(&mut self, entry: Entry, message: String) -> Stopped {
         self.stop(entry.index, None, StopReason::Refused, message)
     }
 

@@ -504,7 +504,7 @@ impl Host {
             machine.digest(&mut digest);
             let mut residual = Vec::new();
             machine.freeze(self.version).write(&mut residual);
-            if let Some(live) = self.live().filter(|live| live.is_used()) {
+            if let Some(live) = self.live().filter(|live| live.has_ever_kept()) {
                 live.write(&mut residual);
             }
             digest.bytes(&residual);

@@ -28,7 +28,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use margay_types::{OperationId, Rules};
 
-const NOT_OPTIONS: &str = "the machine does not accept these options";
+const INVALID_OPTIONS: &str = "the machine does not accept these options";
 
 /// The rules, limits and machine version that new settings should have.
 #[derive(Clone, Copy)]
@@ -110,7 +110,7 @@ impl MachineType {
                 M::write_options(&options, &mut whole).then_some(whole)
             },
             may_alter: |version, old, new| {
-                let read = |bytes| options::<M>(version, bytes).map_err(|_| NOT_OPTIONS);
+                let read = |bytes| options::<M>(version, bytes).map_err(|_| INVALID_OPTIONS);
                 M::may_alter(&read(old)?, &read(new)?)
             },
             check: M::check_operation,
@@ -138,7 +138,7 @@ impl MachineType {
             restore: |_, _, _| Err(DecodeError),
             try_state: |_, _| Err(DecodeError),
             full_options: |_, _| None,
-            may_alter: |_, _, _| Err(NOT_OPTIONS),
+            may_alter: |_, _, _| Err(INVALID_OPTIONS),
             check: |_, _| Err(Unfit::Unknown),
             output_bytes_max: |_| None,
             since: |_| 1,

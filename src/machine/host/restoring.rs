@@ -69,7 +69,7 @@ impl Host {
     pub fn close_until(&mut self, era: u32) {
         let closed = era.saturating_sub(Self::CLOSED_ERAS);
         self.serial_base = self.serial_base.max(serial_base(closed.into()));
-        self.opens_at = serial_base(era.into());
+        self.opening_serial_base = serial_base(era.into());
     }
 
     /// Returns whether the group was restored from a backup, and this host has not yet applied the entry that opens it
@@ -77,7 +77,7 @@ impl Host {
     #[inline]
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.serial_base < self.opens_at
+        self.serial_base < self.opening_serial_base
     }
 
     /// Returns the payload of the settings entry that opens a restored group to clients. Returns `None` if the state
@@ -92,6 +92,6 @@ impl Host {
         let settings =
             self.machine_type
                 .settings(self.guard, wanted, self.version, &self.options)?;
-        Some(Settings::decode(&settings)?.encode_in_era(era_of(self.opens_at)))
+        Some(Settings::decode(&settings)?.encode_in_era(era_of(self.opening_serial_base)))
     }
 }

@@ -69,7 +69,7 @@ impl Host {
     }
 
     /// Returns the session to revoke, if the list of an expire entry encodes a revocation.
-    pub(super) fn revoked_by(&self, list: &[SessionNumber]) -> Option<SessionId> {
+    pub(super) fn session_to_revoke(&self, list: &[SessionNumber]) -> Option<SessionId> {
         let session = list.last()?.session();
         let is_revocation = list == SessionNumber::revocation(session);
         (is_revocation && self.rules >= Rules::RESTORING).then_some(session)

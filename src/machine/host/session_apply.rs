@@ -63,7 +63,7 @@ impl Host {
     ) -> Result<Code, Stopped> {
         let id = SessionId::new(entry.index.number());
         let opened = match Open::is_keyed(open.attempt()) && self.rules >= Rules::TRUST {
-            true => self.opening_of_key(open),
+            true => self.decide_keyed_open(open),
             false => self.sessions.on_open(id, open, &self.limits),
         };
         let (session, code) = match opened {
@@ -74,7 +74,7 @@ impl Host {
                 }
                 if let Some(replaced) = replaced {
                     self.notify_machine(entry, replaced, SessionChange::Expired, answers)?;
-                    self.on_ended(entry, replaced, Code::SessionReplaced, answers);
+                    self.report_ended(entry, replaced, Code::SessionReplaced, answers);
                 }
                 if !lists_early {
                     self.sessions.begin(id, open, entry.time);
@@ -123,7 +123,7 @@ impl Host {
     ) -> Result<Code, Stopped> {
         let Some(slot) = self.sessions.find(session) else {
             let code = self.sessions.why_missing(session);
-            self.on_ended(entry, session, code, answers);
+            self.report_ended(entry, session, code, answers);
             return Ok(code);
         };
         if self.sessions.at(slot).is_revoked {
@@ -142,10 +142,10 @@ impl Host {
         sessions: &[SessionNumber],
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
-        if self.try_ownership(sessions, answers) {
+        if self.try_apply_ownership(sessions, answers) {
             return Ok(Code::Output);
         }
-        if let Some(session) = self.revoked_by(sessions) {
+        if let Some(session) = self.session_to_revoke(sessions) {
             if let Some(slot) = self.sessions.find(session)
                 && mutant::is(Mutant::RevokedEndsAtOnce)
             {
@@ -192,7 +192,7 @@ impl Host {
         for refresh in refreshes {
             if let Some(slot) = self.sessions.find_unrevoked(refresh.session()) {
                 self.sessions.on_refresh(slot, refresh, entry.time);
-                self.bound_events(entry, slot, &mut answers.effects.side);
+                self.trim_events(entry, slot, &mut answers.effects.side);
             }
         }
         Code::Output
@@ -233,13 +233,19 @@ impl Host {
             End::Expired | End::Replaced => SessionChange::Expired,
         };
         self.notify_machine(entry, session, change, answers)?;
-        self.on_ended(entry, session, end.code(), answers);
+        self.report_ended(entry, session, end.code(), answers);
         Ok(())
     }
 
     /// Adds an answer which notifies the connected client that its session has ended. Also writes the session's id to
     /// the entry's output, so that it becomes part of the hash that replicas compare.
-    fn on_ended(&mut self, entry: Entry, session: SessionId, code: Code, answers: &mut Answers) {
+    fn report_ended(
+        &mut self,
+        entry: Entry,
+        session: SessionId,
+        code: Code,
+        answers: &mut Answers,
+    ) {
         assert!(
             self.sessions.find(session).is_none(),
             "session {session} is said to have ended with {code:?}, and is open"

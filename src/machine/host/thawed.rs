@@ -234,7 +234,7 @@ impl StoredSettings {
             Self::Settings(settings) => {
                 let settings = Settings::decode(settings).ok_or(HostError::Checkpoint)?;
                 host.check_settings(&settings)?;
-                host.put_in_force(&settings);
+                host.adopt_settings(&settings);
             }
         }
         Ok(host)

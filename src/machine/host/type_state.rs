@@ -53,7 +53,7 @@ impl TypeState {
         Some(own.compare(version, shape))
     }
 
-    pub(crate) fn remember(&mut self, version: u32, shape: Option<&[u8]>) {
+    pub(crate) fn set_stored_shape(&mut self, version: u32, shape: Option<&[u8]>) {
         let own = self.own.as_ref().filter(|own| Some(own.shape()) == shape);
         self.shape = own
             .map(|it| Arc::clone(&it.bytes))

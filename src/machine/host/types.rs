@@ -25,7 +25,7 @@ pub struct Types {
     flaws: Vec<Flaw>,
     /// The hash maps and sets that occur outside of outputs and events. Their unstable order does not count as a flaw.
     /// `unordered_states` reports those that are in the state.
-    hints: Vec<Flaw>,
+    unordered: Vec<Flaw>,
     /// For each command and query, the checks that its bytes need before they are decoded.
     pub(super) gates: Vec<Gate>,
     pub(super) version: u32,
@@ -48,7 +48,7 @@ impl Types {
         } = inspector.finish();
         // The iteration order of a hash map is a real flaw only in outputs and events, whose bytes the replicas
         // compare.
-        let (hints, flaws) = flaws.into_iter().partition(|it: &Flaw| {
+        let (unordered, flaws) = flaws.into_iter().partition(|it: &Flaw| {
             it.cause == FlawCause::Unordered
                 && !matches!(it.role, Some(Role::Output(_) | Role::Event))
         });
@@ -57,7 +57,7 @@ impl Types {
             bytes: shape.write().into(),
             shape,
             flaws,
-            hints,
+            unordered,
             gates,
             version: M::VERSION,
             state_since,
@@ -73,7 +73,9 @@ impl Types {
 
     /// Returns the hash maps and sets in the state. Their iteration order makes the checkpoints of replicas differ.
     pub fn unordered_states(&self) -> impl Iterator<Item = &Flaw> {
-        self.hints.iter().filter(|it| it.role == Some(Role::State))
+        self.unordered
+            .iter()
+            .filter(|it| it.role == Some(Role::State))
     }
 
     pub(super) fn has_risky_gate(&self) -> bool {

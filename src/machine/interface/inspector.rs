@@ -105,7 +105,7 @@ impl<'a> Inspector<'a> {
                 M::write_old(version, &M::new(M::Options::default()).freeze(), &mut old);
                 is_read = M::restore_old(version, M::Options::default(), &old.bytes).is_ok();
             });
-            if old.has_present_type {
+            if old.has_current_format {
                 self.state_since = version;
             }
             if !is_read {
@@ -127,11 +127,11 @@ impl<'a> Inspector<'a> {
         sample: &dyn Fn(&mut Self) -> Result<(), Stop>,
     ) -> bool {
         self.sampler.exploration = Exploration::default();
-        self.run(&[], name, sample);
+        self.sample_variant(&[], name, sample);
         let (mut explored, mut is_complete) = (0, true);
         while let Some((node, route)) = self.sampler.exploration.routes.get(explored).cloned() {
             for variant in 0..self.sampler.node(node).variants.len() {
-                self.run(&[&route[..], &[variant]].concat(), name, sample);
+                self.sample_variant(&[&route[..], &[variant]].concat(), name, sample);
             }
             is_complete &= self
                 .sampler
@@ -155,7 +155,7 @@ impl<'a> Inspector<'a> {
     /// Samples the variant that `route` leads to, first with empty values and then with non-empty ones. Some serde
     /// attributes take effect only for empty values, and some types reject empty values. A failed attempt is repeated
     /// as long as the sampler has another choice to try.
-    fn run(
+    fn sample_variant(
         &mut self,
         route: &[usize],
         name: &'static str,
@@ -166,7 +166,7 @@ impl<'a> Inspector<'a> {
                 self.sampler.begin(route, is_full, name);
                 let (guard, mut is_made) = (self.guard, false);
                 let _ = guard(&mut || is_made = sample(self).is_ok());
-                if is_made || !self.sampler.has_learned() {
+                if is_made || !self.sampler.has_new_choice() {
                     break;
                 }
             }
@@ -249,7 +249,7 @@ impl<'a> Inspector<'a> {
 struct OldState {
     bytes: Vec<u8>,
     /// Whether the state was written in the current format, because `write_old` has its default implementation.
-    has_present_type: bool,
+    has_current_format: bool,
 }
 
 impl Sink for OldState {
@@ -258,7 +258,7 @@ impl Sink for OldState {
     }
 
     fn on_unconverted_state(&mut self) {
-        self.has_present_type = true;
+        self.has_current_format = true;
     }
 }
 

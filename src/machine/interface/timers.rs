@@ -49,29 +49,29 @@ impl Timer {
 /// All timers of a group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Timers {
-    ranked: shared::Map<Rank, Timer>,
-    ranks: shared::Map<TimerKey, Rank>,
+    by_rank: shared::Map<Rank, Timer>,
+    rank_by_key: shared::Map<TimerKey, Rank>,
     /// The number of timers that were ever set, which is the creation number of the newest timer.
     pub(crate) created: u64,
 }
 
 impl Timers {
     pub(crate) fn len(&self) -> usize {
-        self.ranked.len()
+        self.by_rank.len()
     }
 
     /// Returns all timers, in the order in which they fire.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Timer> {
-        self.ranked.iter().map(|(_, timer)| timer)
+        self.by_rank.iter().map(|(_, timer)| timer)
     }
 
     pub(crate) fn contains(&self, key: TimerKey) -> bool {
-        self.ranks.contains_key(&key)
+        self.rank_by_key.contains_key(&key)
     }
 
     /// Returns the earliest deadline.
     pub(crate) fn next_at(&self) -> Option<LogTime> {
-        self.ranked.first().map(|(_, timer)| timer.deadline)
+        self.by_rank.first().map(|(_, timer)| timer.deadline)
     }
 
     /// Sets a timer, replacing any timer with the same key.
@@ -89,19 +89,19 @@ impl Timers {
     /// Adds a timer. Neither its key nor its rank may be in use.
     pub(crate) fn put(&mut self, timer: Timer) {
         let rank = (timer.deadline, timer.creation);
-        self.ranks.insert(timer.key, rank);
-        self.ranked.insert(rank, timer);
+        self.rank_by_key.insert(timer.key, rank);
+        self.by_rank.insert(rank, timer);
         assert_eq!(
-            self.ranks.len(),
-            self.ranked.len(),
+            self.rank_by_key.len(),
+            self.by_rank.len(),
             "{timer:?} is there twice"
         );
     }
 
     /// Cancels a timer. Returns whether it was set.
     pub(crate) fn cancel(&mut self, key: TimerKey) -> bool {
-        let rank = self.ranks.take(&key);
-        rank.is_some_and(|rank| self.ranked.remove(&rank))
+        let rank = self.rank_by_key.take(&key);
+        rank.is_some_and(|rank| self.by_rank.remove(&rank))
     }
 
     /// Removes and returns the next timer that is due, with the number of its deadlines that have passed. A repeating
@@ -111,10 +111,10 @@ impl Timers {
             true => now.plus_ns(20_000_000),
             false => now,
         };
-        let (&rank, &timer) = self.ranked.first().filter(|(_, it)| it.deadline <= now)?;
-        self.ranked.remove(&rank);
+        let (&rank, &timer) = self.by_rank.first().filter(|(_, it)| it.deadline <= now)?;
+        self.by_rank.remove(&rank);
         let Some(missed) = now.since_ns(timer.deadline).checked_div(timer.period_ns) else {
-            self.ranks.remove(&timer.key);
+            self.rank_by_key.remove(&timer.key);
             return Some((timer, 1));
         };
         let periods = missed + 1;

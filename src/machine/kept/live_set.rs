@@ -194,7 +194,7 @@ impl LiveSet {
     }
 
     /// Returns whether any entry has ever been kept.
-    pub(crate) fn is_used(&self) -> bool {
+    pub(crate) fn has_ever_kept(&self) -> bool {
         !self.versions.is_empty()
     }
 

@@ -88,8 +88,8 @@ impl EffectChain {
     }
 
     /// Returns whether `effects` still has the header that `begin` wrote for the entry at `index`.
-    pub(crate) fn has_begun(&self, index: Index, effects: &Effects) -> bool {
-        effects.has_begun(self.value, index)
+    pub(crate) fn is_header_intact(&self, index: Index, effects: &Effects) -> bool {
+        effects.is_header_intact(self.value, index)
     }
 
     /// Advances the chain by hashing the effects and the result code of the entry at `index`.

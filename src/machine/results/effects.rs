@@ -34,7 +34,7 @@ pub(crate) struct Effects {
     /// The bytes to hash, in the format that the file's header shows. Until `finish`, they end with the output.
     bytes: Vec<u8>,
     /// The number of calls into the state machine (`apply`, `on_session` or `on_timer`) for this entry so far.
-    pub(crate) callbacks: u64,
+    pub(crate) callback_count: u64,
     pub(crate) side: SideEffects,
 }
 
@@ -83,7 +83,7 @@ impl Effects {
     pub(crate) const fn new() -> Self {
         Self {
             bytes: Vec::new(),
-            callbacks: 0,
+            callback_count: 0,
             side: SideEffects {
                 is_used: false,
                 is_paused: false,
@@ -106,7 +106,7 @@ impl Effects {
         }
         // A callback may have panicked after it asked for a pause.
         self.side.is_paused = false;
-        self.callbacks = 0;
+        self.callback_count = 0;
         self.bytes.clear();
         self.bytes.extend_from_slice(&before);
         self.bytes.extend_from_slice(&index.number().to_le_bytes());
@@ -115,7 +115,7 @@ impl Effects {
 
     /// Returns whether the header that `begin` wrote is unchanged. Outputs are appended to the same buffer, so a faulty
     /// `Encode` implementation could overwrite the header.
-    pub(crate) fn has_begun(&self, before: [u8; 16], index: Index) -> bool {
+    pub(crate) fn is_header_intact(&self, before: [u8; 16], index: Index) -> bool {
         let head = self.bytes.first_chunk::<OUTPUT_AT>();
         head.is_some_and(|head| {
             head[..INDEX_AT] == before && head[INDEX_AT..LENGTH_AT] == index.number().to_le_bytes()

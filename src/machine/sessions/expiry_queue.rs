@@ -42,7 +42,11 @@ impl ExpiryQueue {
 
     /// Returns the next session whose timeout has elapsed. If the session is still open a quarter of its timeout later,
     /// and its client is still silent, it is returned again.
-    pub(crate) fn next_due(&mut self, now: LogTime, sessions: &SessionTable) -> Option<SessionId> {
+    pub(crate) fn take_next_due(
+        &mut self,
+        now: LogTime,
+        sessions: &SessionTable,
+    ) -> Option<SessionId> {
         loop {
             let id = self.take_due(now)?;
             let Some(slot) = sessions.find(id) else {

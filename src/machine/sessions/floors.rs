@@ -46,13 +46,13 @@ impl TimeoutFloors {
     }
 
     /// Returns the later of the two floors.
-    pub(crate) fn latest(self) -> LogTime {
+    pub(crate) fn later_floor(self) -> LogTime {
         self.refreshed.max(self.extended)
     }
 
     /// Restarts the timeouts of all sessions at `now`.
     pub(crate) fn refresh_all(&mut self, now: LogTime) {
-        assert!(self.latest() <= now, "{self:?} are later than {now}");
+        assert!(self.later_floor() <= now, "{self:?} are later than {now}");
         if mutant::is(Mutant::NewTermRefreshesNobody) {
             return;
         }
@@ -62,7 +62,7 @@ impl TimeoutFloors {
     /// Restarts the timeouts of all sessions at `now`, but each no later than one timeout after its last refresh or
     /// activity.
     pub(crate) fn extend_all(&mut self, now: LogTime) {
-        assert!(self.latest() <= now, "{self:?} are later than {now}");
+        assert!(self.later_floor() <= now, "{self:?} are later than {now}");
         self.extended = now;
     }
 }

@@ -283,9 +283,9 @@ impl SessionTable {
         self.last_heard = None;
         let session = self.open.remove_at(slot);
         self.owners.on_ended(session.id);
-        self.free(session.cached_bytes());
+        self.subtract_cached(session.cached_bytes());
         self.event_bytes -= session.event_bytes();
-        self.remember(EndedSession {
+        self.remember_ended(EndedSession {
             session: session.id,
             client: session.client,
             attempt: session.attempt,
@@ -329,7 +329,7 @@ impl SessionTable {
             self.event_bytes += session.event_bytes();
         }
         let freed = session.acknowledge(acknowledged_below);
-        self.free(freed);
+        self.subtract_cached(freed);
     }
 
     /// Appends an event to the session's queue, and returns the event's number. The payload is copied unless `shared`
@@ -380,7 +380,7 @@ impl SessionTable {
             },
             // Acknowledgements that a leader has not logged are lost with that leader. So no event counts as too old
             // until one timeout after a new term has begun.
-            since: if self.floors.latest() < since {
+            since: if self.floors.later_floor() < since {
                 since
             } else {
                 LogTime::ZERO
@@ -393,7 +393,7 @@ impl SessionTable {
         self.event_bytes
     }
 
-    fn free(&mut self, bytes: u64) {
+    fn subtract_cached(&mut self, bytes: u64) {
         assert!(
             bytes <= self.cached_bytes,
             "a session lets go of {bytes} bytes, and all have {}",
@@ -459,7 +459,7 @@ impl SessionTable {
     }
 
     /// Remembers how a session ended, and forgets the one that ended first when there are too many.
-    fn remember(&mut self, ended: EndedSession) {
+    fn remember_ended(&mut self, ended: EndedSession) {
         self.endings.insert(self.endings_count, ended.session);
         self.ended
             .insert(ended.session, (self.endings_count, ended));
@@ -501,7 +501,7 @@ impl SessionTable {
         if known.is_none_or(|known| known.attempt < latest.attempt) {
             self.clients.insert(ended.client, latest);
         }
-        self.remember(ended);
+        self.remember_ended(ended);
     }
 
     /// Restores an open session. Sessions must be restored in ascending order of their ids.

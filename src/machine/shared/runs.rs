@@ -39,7 +39,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         while taken.len() < count {
             let root = Arc::make_mut(&mut self.root);
             self.len -= root.drain_leaf(rank, count - taken.len(), &mut taken);
-            self.lower_root();
+            self.collapse_root();
         }
         taken
     }

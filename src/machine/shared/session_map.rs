@@ -241,7 +241,7 @@ impl<V: Clone> SessionMap<V> {
         self.count -= 1;
         if let Some(first) = first {
             self.set_first(slot.chunk, first);
-            self.join(slot.chunk);
+            self.merge_with_next(slot.chunk);
         } else if slot.chunk < self.older.len() {
             self.older.remove(slot.chunk);
         } else {
@@ -258,7 +258,7 @@ impl<V: Clone> SessionMap<V> {
     }
 
     /// Merges a chunk with the next one if both together fill at most half of a chunk.
-    fn join(&mut self, left: usize) {
+    fn merge_with_next(&mut self, left: usize) {
         let Some((_, front)) = self.older.get(left) else {
             return;
         };

@@ -144,12 +144,12 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     {
         let value = Node::take(&mut self.root, key, false)?;
         self.len -= 1;
-        self.lower_root();
+        self.collapse_root();
         Some(value)
     }
 
     #[inline]
-    pub(super) fn lower_root(&mut self) {
+    pub(super) fn collapse_root(&mut self) {
         while let Node::Inner(children, _) = &*self.root
             && children.len() <= 1
         {

@@ -212,7 +212,7 @@ impl<M: Operations> Host<M> {
     }
 
     /// Returns a session that was not open when the last entry tried to publish to it, if there is one.
-    pub(super) fn missed(&self) -> Option<SessionId> {
+    pub(super) fn missed_receiver(&self) -> Option<SessionId> {
         self.answers.effects.side.publications.missed
     }
 
@@ -393,13 +393,13 @@ impl<M: Operations> Host<M> {
     /// # Panics
     /// If the restored machine differs from the running one.
     pub fn rebuild(&mut self) {
-        self.host = self.rebuilt();
+        self.host = self.rebuilt_copy();
         let live = self.host.live();
         self.log
             .retain(|index, _| live.is_some_and(|live| live.get(*index).is_some()));
     }
 
-    pub(super) fn rebuilt(&self) -> crate::host::host::Host {
+    pub(super) fn rebuilt_copy(&self) -> crate::host::host::Host {
         let frozen = self
             .host
             .freeze()

@@ -125,12 +125,12 @@ impl<M: Workload> Run<M> {
         for step in 0..STEPS_PER_SEED {
             let raises = step == raised_at && self.running.version() < M::VERSION;
             let by = if raises {
-                self.both(Host::raise);
+                self.on_both(Host::raise);
                 "after its version was raised at"
             } else {
                 if self.era_random.below(STEPS_PER_ERA) == 0 {
                     *is_later_era = true;
-                    self.both(Host::recover);
+                    self.on_both(Host::recover);
                 }
                 self.alter_now_and_then();
                 self.step();
@@ -160,7 +160,7 @@ impl<M: Workload> Run<M> {
             && self.options_random.below(STEPS_PER_ALTER) == 0
             && let Some(options) = M::draw_options(&mut self.options_random)
         {
-            self.both(|host| _ = host.alter(&options));
+            self.on_both(|host| _ = host.alter(&options));
         }
     }
 
@@ -184,7 +184,7 @@ impl<M: Workload> Run<M> {
     /// Closes all sessions, and fires the remaining timers.
     fn end_sessions(&mut self) {
         for session in core::mem::take(&mut self.sessions) {
-            self.both(|host| host.close(session));
+            self.on_both(|host| host.close(session));
         }
         let left = self.running.timers();
         assert!(
@@ -196,8 +196,8 @@ impl<M: Workload> Run<M> {
 
     fn fire_timers(&mut self) {
         if !self.running.timers().is_empty() {
-            self.both(|host| host.advance(Duration::from_nanos(TIMER_NS_MAX)));
-            self.both(Host::tick);
+            self.on_both(|host| host.advance(Duration::from_nanos(TIMER_NS_MAX)));
+            self.on_both(Host::tick);
         }
     }
 
@@ -208,7 +208,7 @@ impl<M: Workload> Run<M> {
         if self.checked.replace(index) == Some(index) {
             return;
         }
-        let fresh = self.running.rebuilt();
+        let fresh = self.running.rebuilt_copy();
         for _ in 0..QUERIES_PER_INDEX {
             let Some(query) = self.running.machine().draw_query(&mut self.query_random) else {
                 continue;
@@ -229,7 +229,7 @@ impl<M: Workload> Run<M> {
     }
 
     fn require_open_receivers(&self) {
-        if let Some(session) = self.running.missed() {
+        if let Some(session) = self.running.missed_receiver() {
             panic!(
                 "an event goes to session {session}, which has ended: forget it, and cancel its timers, in `on_session`"
             );
@@ -238,10 +238,10 @@ impl<M: Workload> Run<M> {
 
     fn step(&mut self) {
         let elapsed = Duration::from_millis(self.random.below(400));
-        self.both(|host| host.advance(elapsed));
+        self.on_both(|host| host.advance(elapsed));
         match self.random.below(20) {
             0 | 1 => {
-                self.both(|host| _ = host.open());
+                self.on_both(|host| _ = host.open());
                 let opened = self.running.host.applied_index();
                 self.sessions.push(SessionId::new(opened.number()));
             }
@@ -249,9 +249,9 @@ impl<M: Workload> Run<M> {
             3 => self.with_session(Host::expire),
             4 => {
                 let silence = Duration::from_secs(self.random.below(8));
-                self.both(|host| host.advance(silence));
+                self.on_both(|host| host.advance(silence));
             }
-            5 => self.both(Host::tick),
+            5 => self.on_both(Host::tick),
             6 if M::TAKES_LOOSE_COMMANDS => {
                 let drawn = self.draw(None);
                 let output = self.running.apply_loose(&drawn);
@@ -260,11 +260,11 @@ impl<M: Workload> Run<M> {
                 self.require_open_receivers();
                 self.require_rebuilt_equal();
             }
-            _ => self.command(),
+            _ => self.apply_command(),
         }
     }
 
-    fn both(&mut self, step: impl Fn(&mut Host<M>)) {
+    fn on_both(&mut self, step: impl Fn(&mut Host<M>)) {
         step(&mut self.running);
         step(&mut self.rebuilt);
         self.require_open_receivers();
@@ -275,7 +275,7 @@ impl<M: Workload> Run<M> {
     fn with_session(&mut self, step: impl Fn(&mut Host<M>, SessionId)) {
         if !self.sessions.is_empty() {
             let session = *self.random.pick(&self.sessions);
-            self.both(|host| step(host, session));
+            self.on_both(|host| step(host, session));
         }
     }
 
@@ -297,7 +297,7 @@ impl<M: Workload> Run<M> {
         });
     }
 
-    fn command(&mut self) {
+    fn apply_command(&mut self) {
         if self.sessions.is_empty() {
             return;
         }

@@ -59,7 +59,7 @@ pub(crate) fn compare(
             _ => {}
         }
         while let Some((before, now, at)) = walk.pending.pop() {
-            walk.nodes(before, now, &at);
+            walk.compare_nodes(before, now, &at);
         }
     }
     for &(role, _) in new.roots.iter().filter(|it| root(old, it.0).is_none()) {
@@ -101,7 +101,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    fn nodes(&mut self, before: usize, now: usize, at: &str) {
+    fn compare_nodes(&mut self, before: usize, now: usize, at: &str) {
         let (old, new) = (&self.old.nodes[before], &self.new.nodes[now]);
         let is_named = !old.name.is_empty() && !new.name.is_empty();
         // Compare each pair of compound types only once. A primitive type is compared every time, so that a change is
@@ -110,26 +110,26 @@ impl Walk<'_> {
             return;
         }
         let at = if is_named { &new.name } else { at };
-        let (old_inner, new_inner) = (wrapped(old), wrapped(new));
+        let (old_inner, new_inner) = (only_field(old), only_field(new));
         if old.form == new.form
             && (old.form != STRUCT || old_inner.is_some() == new_inner.is_some())
         {
-            self.variants(old, new, at);
+            self.compare_variants(old, new, at);
         } else if let Some(inner) = old_inner.filter(|_| may_unwrap(old, new)) {
             self.pending.push((inner, now, at.to_string()));
         } else if let Some(inner) = new_inner.filter(|_| may_unwrap(new, old)) {
             self.pending.push((before, inner, at.to_string()));
         } else if old.form == new.form {
-            self.variants(old, new, at);
+            self.compare_variants(old, new, at);
         } else if !(are_bytes(self.old, old) && are_bytes(self.new, new)) {
             self.note_break(at, &format!("was {}, and is {}", old.form, new.form));
         }
     }
 
-    fn variants(&mut self, old: &Node, new: &Node, at: &str) {
+    fn compare_variants(&mut self, old: &Node, new: &Node, at: &str) {
         let names = |node: &Node| Vec::from_iter(node.variants.iter().map(|it| it.name.clone()));
         let (old_names, new_names) = (names(old), names(new));
-        if let Some(moved) = moved(&old_names, &new_names, "variant") {
+        if let Some(moved) = find_moved(&old_names, &new_names, "variant") {
             return self.note_break(at, &moved);
         }
         let counts = (old_names.len(), new_names.len());
@@ -157,13 +157,13 @@ impl Walk<'_> {
         }
         for (before, now) in old.variants.iter().zip(&new.variants) {
             match new.form == ENUM {
-                true => self.fields(before, now, &format!("{at}::{}", now.name)),
-                false => self.fields(before, now, at),
+                true => self.compare_fields(before, now, &format!("{at}::{}", now.name)),
+                false => self.compare_fields(before, now, at),
             }
         }
     }
 
-    fn fields(&mut self, old: &Variant, new: &Variant, at: &str) {
+    fn compare_fields(&mut self, old: &Variant, new: &Variant, at: &str) {
         let names =
             |variant: &Variant| Vec::from_iter(variant.fields.iter().map(|it| it.0.clone()));
         let counts = (old.fields.len(), new.fields.len());
@@ -173,7 +173,7 @@ impl Walk<'_> {
                 &format!("had {} fields, and has {}", counts.0, counts.1),
             );
         }
-        if let Some(moved) = moved(&names(old), &names(new), "field") {
+        if let Some(moved) = find_moved(&names(old), &names(new), "field") {
             return self.note_break(at, &moved);
         }
         for ((_, before), (name, now)) in old.fields.iter().zip(&new.fields).rev() {
@@ -200,7 +200,7 @@ impl Walk<'_> {
 
 /// Returns the node of the only field, if `node` is a struct with exactly one field. Such a struct is encoded like its
 /// field.
-fn wrapped(node: &Node) -> Option<usize> {
+fn only_field(node: &Node) -> Option<usize> {
     match &node.variants[..] {
         [
             Variant {
@@ -227,7 +227,7 @@ fn are_bytes(shape: &Shape, node: &Node) -> bool {
 }
 
 /// Describes the first name that occurs in both lists but at different positions, if there is one.
-fn moved(old: &[String], new: &[String], part: &str) -> Option<String> {
+fn find_moved(old: &[String], new: &[String], part: &str) -> Option<String> {
     old.iter()
         .enumerate()
         .filter(|it| !it.1.is_empty())

@@ -70,7 +70,7 @@ pub(crate) struct Exploration {
 struct Run {
     route: Vec<usize>,
     /// Whether the run prefers values that are not empty or zero when it is off the route.
-    is_full: bool,
+    prefers_nonempty: bool,
     /// The stack of the values that are under construction, outermost first. Each item is the index of the value's
     /// node, of its variant, and of its current field.
     open: Vec<(usize, usize, usize)>,
@@ -79,7 +79,7 @@ struct Run {
     /// The number of values that this run has begun.
     values: usize,
     /// Whether the run has failed in a way that makes a node try its next choice in the next run.
-    has_learned: bool,
+    has_new_choice: bool,
     /// The node and the chosen variant of each enum in the sample.
     enums: Vec<(usize, usize)>,
     /// The name of the type whose value is built next.
@@ -87,18 +87,23 @@ struct Run {
 }
 
 impl Sampler {
-    pub(crate) fn begin(&mut self, route: &[usize], is_full: bool, type_name: &'static str) {
+    pub(crate) fn begin(
+        &mut self,
+        route: &[usize],
+        prefers_nonempty: bool,
+        type_name: &'static str,
+    ) {
         self.run = Run {
             route: route.to_vec(),
-            is_full,
+            prefers_nonempty,
             type_name,
             ..Run::default()
         };
     }
 
     /// Returns whether the failed run is worth repeating, because a node will make a different choice.
-    pub(crate) const fn has_learned(&self) -> bool {
-        self.run.has_learned
+    pub(crate) const fn has_new_choice(&self) -> bool {
+        self.run.has_new_choice
     }
 
     pub(crate) fn node(&self, number: usize) -> &Node {
@@ -138,7 +143,7 @@ impl Sampler {
         key: (&'static str, &'static str, &'static str),
         listed: &'static [&'static str],
     ) -> Result<usize, Stop> {
-        let number = self.number_of(key, listed);
+        let number = self.find_or_add_node(key, listed);
         let (run, node_choices) = (&mut self.run, &self.node_choices[number]);
         if let Some(&(parent, variant, field)) = run.open.last() {
             self.nodes[parent].variants[variant].fields[field].1 = Some(number);
@@ -159,7 +164,7 @@ impl Sampler {
         let choice = match key.0 {
             _ if is_routed => run.route[2 * depth],
             ENUM | STRUCT => node_choices.choice,
-            _ if run.is_full && outer.is_none() => node_choices.choice.max(1),
+            _ if run.prefers_nonempty && outer.is_none() => node_choices.choice.max(1),
             _ => node_choices.choice,
         };
         let is_cycle = !is_routed
@@ -213,15 +218,15 @@ impl Sampler {
         if node_choices.has_worked {
             return;
         }
-        let is_plain = !is_routed && !run.is_full;
+        let is_plain = !is_routed && !run.prefers_nonempty;
         if is_made && (is_plain || node.form == ENUM) {
             (node_choices.choice, node_choices.has_worked) = (choice, true);
         } else if !is_made
             && is_plain
-            && !run.has_learned
+            && !run.has_new_choice
             && node_choices.choice + 1 < node_choices.choices
         {
-            (node_choices.choice, run.has_learned) = (node_choices.choice + 1, true);
+            (node_choices.choice, run.has_new_choice) = (node_choices.choice + 1, true);
         }
     }
 
@@ -261,7 +266,7 @@ impl Sampler {
         }
     }
 
-    fn number_of(
+    fn find_or_add_node(
         &mut self,
         key: (&'static str, &'static str, &'static str),
         listed: &'static [&'static str],

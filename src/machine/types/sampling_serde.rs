@@ -36,7 +36,7 @@ impl Sampler {
         made
     }
 
-    fn field<'de, T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
+    fn build_field<'de, T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
         self.enter_field(type_name::<T::Value>());
         seed.deserialize(self)
     }
@@ -249,7 +249,7 @@ impl<'de> SeqAccess<'de> for ItemSampler<'_> {
         seed: T,
     ) -> Result<Option<T::Value>, Stop> {
         self.take_next()
-            .then(|| self.sampler.field(seed))
+            .then(|| self.sampler.build_field(seed))
             .transpose()
     }
 
@@ -273,7 +273,7 @@ impl<'de> MapAccess<'de> for ItemSampler<'_> {
     }
 
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
-        self.sampler.field(seed)
+        self.sampler.build_field(seed)
     }
 }
 
@@ -306,7 +306,7 @@ impl<'de> VariantAccess<'de> for VariantSampler<'_> {
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Stop> {
-        self.sampler.field(seed)
+        self.sampler.build_field(seed)
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value, Stop> {

@@ -201,7 +201,7 @@ impl Config {
         let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
         let security = SecurityConfig::read(layers, problems);
         let refuses_other_hosts =
-            layers.value(&setting::HTTP_HOSTS, security::is_local_only, problems);
+            layers.value(&setting::HTTP_HOSTS, security::parse_local_only, problems);
         Some(Self {
             lacks_security_mode: security::lacks_mode(layers),
             security,

@@ -13,7 +13,7 @@ pub(super) fn nearest<'a>(
             // The distance to the whole name breaks ties, such as between `etcd.listen` and `http.listen`, which have
             // the same last part.
             let whole = levenshtein(wrong, name);
-            (whole.min(distance_to_part(wrong, name)), whole, name)
+            (whole.min(distance_to_key(wrong, name)), whole, name)
         })
         .min()
         .filter(|(distance, _, name)| *distance <= 1.max(name.len() / 3))
@@ -24,7 +24,7 @@ pub(super) fn nearest<'a>(
 /// recognises a key that was written without its table.
 ///
 /// Returns 0 if `wrong` is only the table, is `name` with an extra table in front, or differs from `name` only in case.
-fn distance_to_part(wrong: &str, name: &str) -> usize {
+fn distance_to_key(wrong: &str, name: &str) -> usize {
     let (table, key) = name.rsplit_once('.').unwrap_or((name, name));
     let has_extra_table = wrong.split_once('.').is_some_and(|(_, rest)| rest == name);
     if wrong == table || has_extra_table || wrong.eq_ignore_ascii_case(name) {

@@ -174,7 +174,7 @@ fn http(_: &Setting, text: &str) -> Result<HttpTls, String> {
 
 /// Parses `http.hosts`. Returns whether the HTTP port refuses requests for host names other than `localhost` and its
 /// subdomains.
-pub(super) fn is_local_only(_: &Setting, text: &str) -> Result<bool, String> {
+pub(super) fn parse_local_only(_: &Setting, text: &str) -> Result<bool, String> {
     match text.trim() {
         "any" => Ok(false),
         "local" => Ok(true),

@@ -44,7 +44,7 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         } else if let Some(count) = shard
             .sample
             .as_ref()
-            .map(|it| it.unbuilt)
+            .map(|it| it.starting_replicas)
             .filter(|it| *it > 0)
         {
             add_finding(
@@ -68,13 +68,13 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
             "it waits for a bootstrap, or to join".to_owned(),
         );
     }
-    if snapshot.first_sample().is_some_and(|it| it.lacks_grants) {
+    if snapshot.shard_0_sample().is_some_and(|it| it.lacks_grants) {
         add_finding(
             Code::AccessDenied,
             "it knows no grants until it has caught up with group 0".to_owned(),
         );
     }
-    let state = snapshot.first_sample().and_then(|sample| sample.state);
+    let state = snapshot.shard_0_sample().and_then(|sample| sample.state);
     if let Some(state) = state.filter(|state| *state != NodeState::Active) {
         add_finding(Code::NodeNotActive, format!("it is {state}"));
     }
@@ -116,7 +116,7 @@ mod tests {
             is_stopping: false,
             is_disk_hung: false,
             is_rewriting: false,
-            unbuilt: 0,
+            starting_replicas: 0,
             peers: [(NodeId::new(2), ("n2:7400".to_owned(), false))].into(),
             counts: Counts::default(),
             expiry_seconds: None,
@@ -164,7 +164,7 @@ mod tests {
         unready(|it| it.is_disk_hung = true, Code::DiskHangs);
         unready(|it| it.is_rewriting = true, Code::DamageFound);
         unready(|it| it.is_stopping = true, Code::NodeStopping);
-        unready(|it| it.unbuilt = 1, Code::NodeRecovering);
+        unready(|it| it.starting_replicas = 1, Code::NodeRecovering);
         unready(|it| it.formation = Formation::Blank, Code::NotFormed);
         unready(
             |it| it.state = Some(NodeState::Joining),

@@ -143,7 +143,7 @@ impl Routes {
                 let (status, verdict, findings) = self.probe(path);
                 response(status, TEXT, probes::text(verdict, &findings))
             }
-            "/page/node.json" => response(ok, JSON, self.own_state().to_string()),
+            "/page/node.json" => response(ok, JSON, self.node_json().to_string()),
             "/page/cluster.json" => response(ok, JSON, self.cluster.body().await),
             _ => match PAGE_FILES.iter().find(|(known, ..)| *known == path) {
                 Some((_, kind, content)) => response(ok, kind, *content),
@@ -169,9 +169,9 @@ impl Routes {
 
     /// Returns the data about this node for the status page. It uses only the state that the shards (the node's
     /// per-core threads) have last reported, and waits neither for them nor for another node.
-    fn own_state(&self) -> Value {
+    fn node_json(&self) -> Value {
         let snapshot = self.node.snapshot();
-        let (name, node) = match snapshot.first_sample().map(|sample| &sample.formation) {
+        let (name, node) = match snapshot.shard_0_sample().map(|sample| &sample.formation) {
             Some(Formation::Member { name, node, .. }) => (Some(name), Some(node.number())),
             Some(Formation::Blank) | None => (None, None),
         };
@@ -186,7 +186,7 @@ impl Routes {
             })
         });
         let silences = snapshot
-            .first_sample()
+            .shard_0_sample()
             .into_iter()
             .flat_map(|it| &it.silent_ms);
         let silences: Vec<Value> = silences

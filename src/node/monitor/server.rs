@@ -3,7 +3,7 @@
 
 use super::node::elapsed_since;
 use super::routes::Routes;
-use super::tls::{AdmittedSocket, HttpTlsPolicy, admit};
+use super::tls::{HttpSocket, HttpTlsPolicy, admit};
 use crate::runtime::BootClock;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -75,8 +75,8 @@ impl Connection {
         let task = spawn_local(async move {
             let has_open_probes = tls.as_ref().is_some_and(|it| it.has_open_probes);
             let (socket, is_served) = match admit(socket, tls).await {
-                Some(AdmittedSocket::Served(socket)) => (socket, true),
-                Some(AdmittedSocket::PlainRefused(socket)) => (socket, false),
+                Some(HttpSocket::Allowed(socket)) => (socket, true),
+                Some(HttpSocket::NeedsTls(socket)) => (socket, false),
                 None => return,
             };
             let service = service_fn(move |request: Request<Incoming>| {

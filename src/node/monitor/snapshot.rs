@@ -64,7 +64,7 @@ impl Snapshot {
     }
 
     /// Returns the sample of shard 0. Some fields, such as the list of other nodes, are filled in only by that shard.
-    pub(super) fn first_sample(&self) -> Option<&ShardSample> {
+    pub(super) fn shard_0_sample(&self) -> Option<&ShardSample> {
         self.shards.first()?.sample.as_ref()
     }
 

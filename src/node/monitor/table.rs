@@ -216,7 +216,7 @@ metrics! {
     "Security" {
         EXPIRY: Gauge "certificate_expiry_timestamp_seconds" [], "Expiry of the certificates",
             "When the certificate of the node, or the first that vouches for it, expires. Missing without TLS.",
-            |it| it.first_sample().and_then(|sample| sample.expiry_seconds)
+            |it| it.shard_0_sample().and_then(|sample| sample.expiry_seconds)
                 .map(single).unwrap_or_default();
         TLS_REFUSALS: Counter "tls_refusals_total" [], "Refused connections",
             "Connections that failed because of a certificate, or because only one side has TLS.",
@@ -354,7 +354,7 @@ fn refusals(snapshot: &Snapshot) -> Series {
 }
 
 fn info(snapshot: &Snapshot) -> Series {
-    let (cluster, node) = match snapshot.first_sample().map(|sample| &sample.formation) {
+    let (cluster, node) = match snapshot.shard_0_sample().map(|sample| &sample.formation) {
         Some(Formation::Member { name, node, .. }) => (name.clone(), node.number().to_string()),
         Some(Formation::Blank) | None => (String::new(), String::new()),
     };
@@ -373,5 +373,5 @@ fn driver(snapshot: &Snapshot) -> Series {
             1.0,
         )
     };
-    snapshot.first_sample().map(series).into_iter().collect()
+    snapshot.shard_0_sample().map(series).into_iter().collect()
 }

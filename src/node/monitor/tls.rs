@@ -36,36 +36,33 @@ pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
 
 /// A connection that is ready for HTTP, with the decision whether its requests are served.
-pub(super) enum AdmittedSocket {
+pub(super) enum HttpSocket {
     /// A connection, with or without TLS, whose requests may be served.
-    Served(Box<dyn Socket>),
+    Allowed(Box<dyn Socket>),
     /// A plain-text connection to a port that requires TLS. Its requests are refused, except for health probes if
     /// `has_open_probes` is set.
-    PlainRefused(Box<dyn Socket>),
+    NeedsTls(Box<dyn Socket>),
 }
 
 /// Detects whether a new connection uses TLS, and if so performs the handshake. Returns `None` if the connection or the
 /// handshake fails. A client whose handshake is refused gets a TLS alert with the reason.
-pub(super) async fn admit(
-    socket: TcpStream,
-    policy: Option<HttpTlsPolicy>,
-) -> Option<AdmittedSocket> {
+pub(super) async fn admit(socket: TcpStream, policy: Option<HttpTlsPolicy>) -> Option<HttpSocket> {
     let Some(policy) = policy else {
-        return Some(AdmittedSocket::Served(Box::new(socket)));
+        return Some(HttpSocket::Allowed(Box::new(socket)));
     };
     let mut first = [0];
     socket.peek(&mut first).await.ok()?;
     if !begins_handshake(&first) {
         return Some(match policy.allows_plain {
-            true => AdmittedSocket::Served(Box::new(socket)),
-            false => AdmittedSocket::PlainRefused(Box::new(socket)),
+            true => HttpSocket::Allowed(Box::new(socket)),
+            false => HttpSocket::NeedsTls(Box::new(socket)),
         });
     }
     let credentials = policy.store.current();
     let acceptor = TlsAcceptor::from(credentials.server(policy.clients, &["http/1.1"]));
     let client = unmapped(socket.peer_addr().ok()?);
     let error = match acceptor.accept(socket).await {
-        Ok(stream) => return Some(AdmittedSocket::Served(Box::new(stream))),
+        Ok(stream) => return Some(HttpSocket::Allowed(Box::new(stream))),
         Err(error) => error,
     };
     // An error that is not a TLS error usually means that the client has disconnected, and is not logged.

@@ -69,7 +69,7 @@ impl Replica {
 
     /// Marks this replica as split. The caller has found that its committed entries have diverged from the group's log,
     /// or come from two logs that diverged. Does nothing before `enable_healing`.
-    pub fn on_mixed_histories(&mut self, effects: &mut Vec<Effect>) {
+    pub fn on_diverged_commits(&mut self, effects: &mut Vec<Effect>) {
         if self.memory.detects_rollbacks && self.standing() != Standing::Split {
             self.memory.evidence = None;
             self.lose_standing(Standing::Split, effects);
@@ -89,7 +89,7 @@ impl Replica {
             self.memory.detects_rollbacks && quorum::reached(self.configuration(), is_other) > 0;
         if can_return && self.standing() == Standing::Intact {
             self.lose_standing(Standing::Fenced, effects);
-            self.drop_own_tail(effects);
+            self.truncate_own_entries(effects);
             self.finish_input(effects);
         }
         self.standing() != Standing::Intact
@@ -133,7 +133,7 @@ impl Replica {
         if self.hard_state.standing == Standing::Intact {
             self.lose_standing(Standing::Fenced, effects);
         }
-        self.drop_own_tail(effects);
+        self.truncate_own_entries(effects);
     }
 
     /// Deletes the uncommitted entries that this fenced replica appended in its latest term as leader. Does nothing if
@@ -141,7 +141,7 @@ impl Replica {
     ///
     /// A leader that was rolled back may have appended new entries with the same indexes and term as the entries that
     /// it forgot. No later leader could distinguish the two versions.
-    fn drop_own_tail(&mut self, effects: &mut Vec<Effect>) {
+    fn truncate_own_entries(&mut self, effects: &mut Vec<Effect>) {
         if self.standing() == Standing::Fenced
             && !self.is_leader()
             && !mutant::is(Mutant::OwnTailKept)

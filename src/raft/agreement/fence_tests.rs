@@ -9,7 +9,7 @@ use margay_types::Term;
 /// Replica 1 has entries of these terms, and a vote that it forgot in term `answered`.
 fn fenced(terms: &[u32], answered: u32) -> Stage {
     let mut stage = Stage::started(voters(&[1, 2, 3]), terms);
-    stage.replica.enable_healing(&mut stage.effects);
+    stage.replica.enable_rollback_checks(&mut stage.effects);
     stage.step(2, recollection(answered, answered));
     assert_eq!(stage.replica.standing(), Standing::Fenced);
     stage.replica.age_ticks = u32::MAX;
@@ -96,7 +96,7 @@ fn it_is_not_whole_before_it_holds_what_is_committed() {
 #[test]
 fn a_fenced_acknowledgement_commits_nothing() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    stage.replica.enable_healing(&mut stage.effects);
+    stage.replica.enable_rollback_checks(&mut stage.effects);
     stage.propose();
     stage.write_all();
     let before = stage.replica.commit_index();
@@ -120,7 +120,7 @@ fn a_fenced_acknowledgement_commits_nothing() {
 #[test]
 fn a_fenced_member_is_readmitted_while_the_log_grows() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    stage.replica.enable_healing(&mut stage.effects);
+    stage.replica.enable_rollback_checks(&mut stage.effects);
     if let RoleState::Leader(leader) = &mut stage.replica.role {
         leader.elected_by.clear();
     }
@@ -180,7 +180,7 @@ fn a_leader_that_was_elected_by_a_member_that_forgot_stands_again() {
 #[test]
 fn a_committed_entry_is_not_deleted_and_both_sides_stop() {
     let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 1]);
-    stage.replica.enable_healing(&mut stage.effects);
+    stage.replica.enable_rollback_checks(&mut stage.effects);
     stage.on_append(2, append(1, position(1, 2), 2, 2), &[]);
     stage.take();
     stage.on_append(3, append(2, position(1, 1), 2, 1), &[command(2, 2)]);
@@ -195,7 +195,7 @@ fn a_committed_entry_is_not_deleted_and_both_sides_stop() {
     assert!(stage.take_sent().contains(&(3, contradiction)));
 
     let mut leader = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    leader.replica.enable_healing(&mut leader.effects);
+    leader.replica.enable_rollback_checks(&mut leader.effects);
     assert_eq!(leader.replica.term(), Term::new(2));
     leader.step(2, contradiction);
     assert_eq!(leader.replica.standing(), Standing::Split);

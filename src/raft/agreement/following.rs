@@ -77,7 +77,7 @@ impl Replica {
     ///
     /// As in `on_append`, entries that the log already has are matched against the leader's, and conflicting entries
     /// are truncated. New entries are not stored.
-    pub fn on_append_without_room(
+    pub fn on_append_without_space(
         &mut self,
         from: ReplicaNumber,
         append: &AppendEntries,
@@ -103,7 +103,7 @@ impl Replica {
             // The sender is a deposed leader. The term in the response makes it step down.
             let round = NO_ROUND;
             self.refuse_append(from, &AppendEntries { round, ..*append }, effects);
-        } else if self.follow(from, effects) {
+        } else if self.try_follow(from, effects) {
             self.receive_entries(from, append, (entries, mode), effects);
             if matches!(&self.role, RoleState::Follower(it) if it.round < append.round) {
                 // Only a heartbeat response can ask the leader for a checkpoint (a snapshot, which frees log space).
@@ -136,7 +136,7 @@ impl Replica {
         if term < known {
             // The sender is a deposed leader. The term in the response makes it step down.
             self.answer_heartbeat(from, NO_ROUND, Index::ZERO, effects);
-        } else if self.follow(from, effects) {
+        } else if self.try_follow(from, effects) {
             self.commit_up_to(heartbeat.commit_index, effects);
             self.advance_stable_index(heartbeat.stable_index);
             let proven = self.proven();
@@ -194,7 +194,7 @@ impl Replica {
 
     /// Accepts `from` as the leader of the current term, and resets the election timer. Returns `false` if this term is
     /// known to have a different leader, which a correct peer never causes.
-    pub(crate) fn follow(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) -> bool {
+    pub(crate) fn try_follow(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) -> bool {
         match &self.role {
             RoleState::Leader(_) => return false,
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => {
@@ -321,7 +321,7 @@ impl Replica {
         if mutant::is(Mutant::AppendWithoutCheck) && previous.index <= self.log.last_index() {
             return true;
         }
-        previous.index < self.log.floor().index && self.matches_released_entry(previous)
+        previous.index < self.log.floor().index && self.matches_compacted_entry(previous)
             || self.log.term_at(previous.index) == Some(previous.term)
     }
 

@@ -44,10 +44,10 @@ use margay_types::{Index, ReplicaNumber, Term};
 const VOTERS_WAIT_ELECTIONS: u32 = 2;
 
 impl Replica {
-    /// Enables the comparison of lineages, and also the detection of disk rollbacks (`enable_healing`). Call this once
-    /// all members understand lineage messages. Further calls have no effect.
+    /// Enables the comparison of lineages, and also the detection of disk rollbacks (`enable_rollback_checks`). Call
+    /// this once all members understand lineage messages. Further calls have no effect.
     pub fn enable_lineages(&mut self, effects: &mut Vec<Effect>) {
-        self.enable_healing(effects);
+        self.enable_rollback_checks(effects);
         if self.memory.lineage_state.is_none() {
             self.memory.lineage_state = Some(Box::default());
             self.memory.is_changed = true;
@@ -129,7 +129,7 @@ impl Replica {
             LineageBody::Request | LineageBody::Committed(_) => {}
             LineageBody::Leader(lineage) => {
                 self.learn_term(term, effects);
-                if term == self.hard_state.term && self.follow(from, effects) {
+                if term == self.hard_state.term && self.try_follow(from, effects) {
                     self.compare_with_leader(from, lineage, effects);
                 }
             }
@@ -143,7 +143,7 @@ impl Replica {
     /// With lineages enabled, the leader's lineage must have been compared first. If it conflicts with uncommitted
     /// local entries, a replica that has just started also waits briefly to hear from all voters.
     #[must_use]
-    pub fn may_install_state(&self) -> bool {
+    pub fn may_install_snapshot(&self) -> bool {
         self.memory.lineage_state.as_ref().is_none_or(|state| {
             let waits = state.conflict.is_some() && self.awaits_voters();
             state.compared_term == self.hard_state.term && !waits
@@ -214,7 +214,7 @@ impl Replica {
         if !self.compares_lineages() {
             return true;
         }
-        if self.stand_aside_in_doubt(from, effects) || self.awaits_voters() {
+        if self.split_if_in_doubt(from, effects) || self.awaits_voters() {
             return false;
         }
         self.note_deletion(from);
@@ -222,8 +222,8 @@ impl Replica {
     }
 
     /// Updates the lineage state before a snapshot replaces the whole log.
-    pub(crate) fn prepare_replacement(&mut self) {
-        self.keep_terms_up_to(self.commit_index);
+    pub(crate) fn prepare_log_replacement(&mut self) {
+        self.record_terms_up_to(self.commit_index);
         let Some(state) = &mut self.memory.lineage_state else {
             return;
         };
@@ -235,7 +235,7 @@ impl Replica {
     }
 
     /// Copies the terms of the committed entries up to `index` into the lineage, before the log discards these entries.
-    pub(crate) fn keep_terms_up_to(&mut self, index: Index) {
+    pub(crate) fn record_terms_up_to(&mut self, index: Index) {
         if index > self.log.floor().index && self.compares_lineages() {
             let past = self.known_terms().up_to(index).shortened(self.stable_index);
             self.lineage_state_mut().past_terms = past;
@@ -278,14 +278,14 @@ impl Replica {
             self.save_recollections(effects);
         }
         if let Some(from) = conflict {
-            self.stand_aside_in_doubt(from, effects);
+            self.split_if_in_doubt(from, effects);
         }
     }
 
     /// Keeps a copy of what `member` is known to have acknowledged, at the moment when its restart is noticed.
     /// `on_started` compares this copy with the state that the member found on its disk.
     pub(crate) fn note_promises_before_restart(&mut self, member: ReplicaNumber) {
-        let promises = self.memory.of(member);
+        let promises = self.memory.promises_of_member(member);
         let members = &self.configurations;
         if let Some(state) = &mut self.memory.lineage_state {
             let is_member = |it| members.iter().any(|(_, all)| all.is_member(it));
@@ -323,13 +323,13 @@ impl Replica {
             self.update_losses(effects, |losses| losses.tail_deleted = Some(from));
         }
         if let Some(from) = conflict {
-            self.stand_aside_in_doubt(from, effects);
+            self.split_if_in_doubt(from, effects);
         }
     }
 
     /// Marks this replica as split if the entries from index `from` on may have been committed with the help of a
     /// member that has since lost them. Returns whether that is the case.
-    fn stand_aside_in_doubt(&mut self, from: Index, effects: &mut Vec<Effect>) -> bool {
+    fn split_if_in_doubt(&mut self, from: Index, effects: &mut Vec<Effect>) -> bool {
         let doubt = self
             .lineage_state_mut()
             .forgetful_member

@@ -31,8 +31,9 @@
 //!   so it asks no member. It does lose its connections, however. Each new connection therefore begins with both sides
 //!   sending what they remember about each other.
 //!
-//! All of this is disabled until `enable_healing` declares that all members understand these messages. A replica that
-//! receives proof of a loss becomes *fenced*: it counts towards no quorum until a leader readmits it (see `fence`).
+//! All of this is disabled until `enable_rollback_checks` declares that all members understand these messages. A
+//! replica that receives proof of a loss becomes *fenced*: it counts towards no quorum until a leader readmits it (see
+//! `fence`).
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -56,7 +57,7 @@ impl Replica {
     /// Enables the detection of disk rollbacks, and asks the other members what they remember about this replica. Call
     /// this once all members understand the messages involved. Further calls have no effect. A replica that restarts
     /// with a saved memory has the detection enabled already.
-    pub fn enable_healing(&mut self, effects: &mut Vec<Effect>) {
+    pub fn enable_rollback_checks(&mut self, effects: &mut Vec<Effect>) {
         if self.memory.detects_rollbacks {
             return;
         }
@@ -97,8 +98,8 @@ impl Replica {
     /// Handles a new connection to `member`. Either side may have been rolled back without a restart, so a leader
     /// discards the member's match index, and the member must acknowledge its entries again.
     ///
-    /// Returns a message with what this replica remembers about the member, or `None` before `enable_healing`. The
-    /// caller must send it before any other message.
+    /// Returns a message with what this replica remembers about the member, or `None` before `enable_rollback_checks`.
+    /// The caller must send it before any other message.
     #[must_use]
     pub fn on_new_connection(&mut self, member: ReplicaNumber) -> Option<Message> {
         self.record_promises(member);
@@ -255,7 +256,7 @@ impl Replica {
             answered,
         } = *promises;
         let holds = |it: Position| match it.index <= self.log.floor().index {
-            true => self.matches_released_entry(it),
+            true => self.matches_compacted_entry(it),
             false => it.index <= last && self.log.term_at(it.index) == Some(it.term),
         };
         // Special case: this process was the leader of a term, and the member remembers a commit of that term beyond
@@ -273,7 +274,7 @@ impl Replica {
 
     /// Returns whether `entry` matches the local log at an index that was compacted away. It is assumed to match unless
     /// a different term is on record for that index.
-    pub(crate) fn matches_released_entry(&self, entry: Position) -> bool {
+    pub(crate) fn matches_compacted_entry(&self, entry: Position) -> bool {
         let known = self.memory.past_term_at(entry.index);
         known.is_none_or(|term| term == entry.term)
     }
@@ -295,7 +296,7 @@ impl Replica {
     /// Returns all known promises of `member`: those in the memory, merged with those made to this leader in the
     /// current term.
     pub(crate) fn promises_of(&self, member: ReplicaNumber) -> MemberPromises {
-        let known = self.memory.of(member);
+        let known = self.memory.promises_of_member(member);
         self.promises_in_term(member)
             .map_or(known, |promised| known.merge(promised))
     }
@@ -404,7 +405,7 @@ impl Replica {
     /// Returns whether this replica knows of promises or commits that it has not saved yet.
     pub(crate) fn has_unsaved_memory(&self) -> bool {
         let has_new_promises = |member: ReplicaNumber| {
-            let known = self.memory.of(member);
+            let known = self.memory.promises_of_member(member);
             self.promises_in_term(member)
                 .is_some_and(|promised| known.merge(promised) != known)
         };

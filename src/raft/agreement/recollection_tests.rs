@@ -8,7 +8,7 @@ use margay_types::Term;
 /// Replica 1 has entries of these terms, started just now, and asks the others.
 fn asking(terms: &[u32]) -> Stage {
     let mut stage = Stage::started(voters(&[1, 2, 3]), terms);
-    stage.replica.enable_healing(&mut stage.effects);
+    stage.replica.enable_rollback_checks(&mut stage.effects);
     stage
 }
 
@@ -114,7 +114,7 @@ fn what_was_promised_in_this_life_proves_nothing() {
 #[test]
 fn a_leader_remembers_what_a_restarted_member_had_acknowledged() {
     let mut stage = Stage::leader(voters(&[1, 2, 3]), &[1, 1]);
-    stage.replica.enable_healing(&mut stage.effects);
+    stage.replica.enable_rollback_checks(&mut stage.effects);
     stage.prove(2, 3);
     stage.propose();
     stage.write_all();
@@ -144,7 +144,7 @@ fn take_memories(stage: &mut Stage) -> Vec<Memory> {
 #[test]
 fn memories_are_written_when_they_changed_and_not_too_often() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    stage.replica.enable_healing(&mut stage.effects);
+    stage.replica.enable_rollback_checks(&mut stage.effects);
     let mut written = 0;
     let interval_ticks = stage.replica.options.memory_write_ticks.number();
     for _ in 0..3 * interval_ticks {

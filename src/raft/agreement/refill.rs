@@ -42,20 +42,20 @@ impl Replica {
     ///
     /// Until this replica has a snapshot, it does not campaign, because as leader it would start a different log. It
     /// may still vote.
-    pub fn begin_with_state(&mut self) {
-        self.begins_with_state = true;
+    pub fn begin_with_snapshot(&mut self) {
+        self.begins_with_snapshot = true;
     }
 
-    /// Returns whether the group begins with a snapshot (see `begin_with_state`), and this replica has installed
+    /// Returns whether the group begins with a snapshot (see `begin_with_snapshot`), and this replica has installed
     /// neither that snapshot nor a later one.
     #[must_use]
-    pub fn lacks_first_state(&self) -> bool {
-        self.begins_with_state && self.log.last_index() == Index::ZERO
+    pub fn lacks_first_snapshot(&self) -> bool {
+        self.begins_with_snapshot && self.log.last_index() == Index::ZERO
     }
 
     /// Prepares for installing the group's initial snapshot, whose position is `at`, by adopting the snapshot's term.
     /// That snapshot comes from outside the group, so no leader has announced the term.
-    pub fn expect_first_state(&mut self, at: Position, effects: &mut Vec<Effect>) {
+    pub fn expect_first_snapshot(&mut self, at: Position, effects: &mut Vec<Effect>) {
         self.learn_term(at.term, effects);
         self.finish_input(effects);
     }
@@ -88,7 +88,7 @@ impl Replica {
     /// acknowledgement would offer the snapshot forever.
     ///
     /// A split replica (one whose log has diverged from another member's) ignores the offer.
-    pub fn on_state_offered(&mut self, at: Position) {
+    pub fn on_snapshot_offered(&mut self, at: Position) {
         let is_held =
             at.index < self.log.floor().index || self.log.term_at(at.index) == Some(at.term);
         if is_held
@@ -149,7 +149,7 @@ impl Replica {
             index <= at.index,
             "the configuration at {index} was in force at {at:?}"
         );
-        self.prepare_replacement();
+        self.prepare_log_replacement();
         let committed = self.commit_index;
         let tail_entries_max = self.options.tail_entries_max;
         self.log = Log::new(at, vec![], at.index, tail_entries_max);

@@ -113,7 +113,7 @@ fn a_state_that_cannot_be_used_is_named_before_it_is_installed() {
 #[test]
 fn no_state_replaces_the_log_of_a_split_group() {
     let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 1]);
-    stage.replica.enable_healing(&mut stage.effects);
+    stage.replica.enable_rollback_checks(&mut stage.effects);
     stage.on_append(2, append(1, position(1, 2), 2, 2), &[]);
     assert!(stage.replica.refill_mode_at(position(1, 90)).is_some());
     stage.on_append(3, append(2, position(1, 1), 2, 1), &[command(2, 2)]);
@@ -163,7 +163,7 @@ fn a_follower_tells_its_leader_that_it_has_the_entry_of_an_offered_state() {
         (position(1, 3), 0),
     ] {
         let mut stage = follower();
-        stage.replica.on_state_offered(at);
+        stage.replica.on_snapshot_offered(at);
         stage.step(2, heartbeat(5, 0));
         let [(2, Message::HeartbeatResponse(answer))] = stage.take_sent()[..] else {
             panic!("a heartbeat has one answer");

@@ -102,7 +102,7 @@ impl Replica {
             round: leader.round,
         };
         for (to, progress) in &mut leader.members {
-            while let Some(range) = next_range(&self.log, &self.options, progress) {
+            while let Some(range) = claim_next_range(&self.log, &self.options, progress) {
                 let EntryRange {
                     previous,
                     last,
@@ -351,7 +351,7 @@ struct EntryRange {
 
 /// Returns the range of the next append to a member, and records it as in flight. Returns `None` if nothing can be sent
 /// now. If the member needs entries that were compacted away, this switches it to waiting for a snapshot.
-fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<EntryRange> {
+fn claim_next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<EntryRange> {
     if !progress.can_send(options.window) {
         return None;
     }

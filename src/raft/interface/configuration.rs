@@ -35,7 +35,7 @@ pub const VOTERS_MAX: usize = 7;
 /// new members that are replacing others.
 pub const MEMBERS_MAX: usize = 72;
 /// The maximum number of members in version 1 of the encoding.
-const PLAIN_MEMBERS_MAX: usize = 16;
+const VERSION_1_MEMBERS_MAX: usize = 16;
 
 const VERSION_FIRST: u8 = 1;
 const VERSION: u8 = 2;
@@ -212,15 +212,15 @@ impl Configuration {
     /// Returns whether version 1 of the encoding can represent this configuration. Older releases of Margay, from
     /// before `Rules::MEMBERS`, can read only that encoding.
     #[must_use]
-    pub fn is_plain(&self) -> bool {
+    pub fn fits_version_1(&self) -> bool {
         self.history.is_first()
             && *self.plan() == NO_PLAN
-            && self.members().count() <= PLAIN_MEMBERS_MAX
+            && self.members().count() <= VERSION_1_MEMBERS_MAX
     }
 
     /// Returns whether the payload of a configuration entry is encoded in version 1.
     #[must_use]
-    pub fn is_plain_payload(bytes: &[u8]) -> bool {
+    pub fn is_version_1_payload(bytes: &[u8]) -> bool {
         bytes.first() == Some(&VERSION_FIRST)
     }
 
@@ -288,7 +288,7 @@ impl Configuration {
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         assert_eq!(self.check(), Ok(()), "only what can be decoded is encoded");
         let start = bytes.len();
-        let is_plain = self.is_plain();
+        let is_plain = self.fits_version_1();
         bytes.push(if is_plain { VERSION_FIRST } else { VERSION });
         for list in [&self.voters, &self.outgoing_voters, &self.learners] {
             bytes.push(u8::try_from(list.len()).expect("checked against MEMBERS_MAX"));
@@ -442,7 +442,7 @@ mod tests {
         for it in [with(9, vec![]), demoted, many(17), many(72)] {
             let mut bytes = Vec::new();
             it.encode(&mut bytes);
-            assert!(!Configuration::is_plain_payload(&bytes));
+            assert!(!Configuration::is_version_1_payload(&bytes));
             assert!((0..bytes.len()).all(|cut| Configuration::decode(&bytes[..cut]).is_err()));
             assert_eq!(Configuration::decode(&bytes), Ok(it));
         }

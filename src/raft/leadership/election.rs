@@ -178,7 +178,7 @@ impl Replica {
         if was_durable || !self.is_hard_state_durable() || self.leader().is_some() {
             return;
         }
-        let waited_ticks = self.election_ticks.min(self.stall_ticks());
+        let waited_ticks = self.election_ticks.min(self.stall_limit_ticks());
         self.election_ticks = 0;
         if let RoleState::Candidate(_) = self.role {
             let longer = self.election_timeout_ticks.saturating_add(2 * waited_ticks);
@@ -270,7 +270,7 @@ impl Replica {
         self.may_be_voter()
             && self.is_intact()
             && !self.is_in_silent_start()
-            && !self.lacks_first_state()
+            && !self.lacks_first_snapshot()
             && !self.is_disk_stalled()
             && self.hard_state.term < Term::new(u32::MAX)
     }
@@ -302,13 +302,13 @@ impl Replica {
         self.is_in_silent_start() || (self.is_sticky() && !request.transfer)
     }
 
-    /// Returns whether writes are pending, and none has completed for `stall_ticks`.
+    /// Returns whether writes are pending, and none has completed for `stall_limit_ticks`.
     pub(crate) fn is_disk_stalled(&self) -> bool {
-        self.durability.stalled_ticks() >= self.stall_ticks()
+        self.durability.stalled_ticks() >= self.stall_limit_ticks()
     }
 
     /// Returns how many ticks a leader waits for its own disk before it gives up leadership.
-    pub(crate) fn stall_ticks(&self) -> u32 {
+    pub(crate) fn stall_limit_ticks(&self) -> u32 {
         let elections = self.options.election_ticks_max.number();
         elections.saturating_mul(STALLED_WRITE_ELECTIONS)
     }

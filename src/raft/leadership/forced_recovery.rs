@@ -84,7 +84,7 @@ impl Replica {
     /// so that no number is reused.
     fn with_plan_kept(&self, new_configuration: Configuration) -> Configuration {
         let before = self.configuration();
-        if before.is_plain() && new_configuration.is_plain() {
+        if before.fits_version_1() && new_configuration.fits_version_1() {
             return new_configuration;
         }
         let intent_of = |new: &Member| {

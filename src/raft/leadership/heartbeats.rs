@@ -36,7 +36,7 @@ impl Replica {
     pub fn heartbeat_early(&mut self, effects: &mut Vec<Effect>) {
         if let RoleState::Leader(leader) = &self.role
             && leader.ticks_since_round > 0
-            && !(leader.is_round_of_append && leader.append_rounds_ticks > 0)
+            && !(leader.is_round_of_append && leader.append_rounds_left_ticks > 0)
         {
             self.send_heartbeats(effects);
             self.finish_input(effects);
@@ -51,7 +51,7 @@ impl Replica {
         };
         let is_due_soon =
             leader.ticks_since_round >= self.options.heartbeat_ticks.number().div_ceil(2);
-        if !is_due_soon || leader.append_rounds_ticks == 0 || leader.members.is_empty() {
+        if !is_due_soon || leader.append_rounds_left_ticks == 0 || leader.members.is_empty() {
             return;
         }
         let sendable = self.log.tail_first()..=self.log.last_index();
@@ -87,7 +87,7 @@ impl Replica {
         );
         leader.start_round();
         leader.is_round_of_append = false;
-        leader.append_rounds_ticks =
+        leader.append_rounds_left_ticks =
             self.options.heartbeat_ticks.number() * HEARTBEAT_INTERVALS_MAX;
         let round = leader.round;
         let heartbeat = Heartbeat {

@@ -64,7 +64,7 @@ impl Replica {
     /// operator can force a replica to take over without an election. Such a forced recovery must wait until this
     /// returns `false`.
     #[must_use]
-    pub fn may_back_lease(&self) -> bool {
+    pub fn may_support_lease(&self) -> bool {
         self.since_leader_ticks < self.options.election_ticks_min.number() && !self.is_alone()
     }
 }

@@ -116,9 +116,9 @@ fn there_is_no_lease_while_the_members_change() {
 fn a_request_of_an_earlier_term_confirms_no_round() {
     let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 2]);
     assert_eq!(answer_to_heartbeat(&mut stage, 1).0, Round(0));
-    assert!(!stage.replica.may_back_lease());
+    assert!(!stage.replica.may_support_lease());
     assert_eq!(answer_to_heartbeat(&mut stage, 2).0, Round(7));
-    assert!(stage.replica.may_back_lease());
+    assert!(stage.replica.may_support_lease());
 }
 
 #[test]
@@ -134,6 +134,6 @@ fn a_follower_keeps_a_longer_timeout_at_once_and_promises_what_its_host_allows()
         assert_eq!(answer_to_heartbeat(&mut stage, 1).1, promised);
         stage.tick(99);
         assert_eq!(stage.replica.role(), Role::Follower);
-        assert!(stage.replica.may_back_lease());
+        assert!(stage.replica.may_support_lease());
     }
 }

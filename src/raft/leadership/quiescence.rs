@@ -79,7 +79,7 @@ impl Replica {
     /// ones, and no local write is pending.
     fn is_fully_replicated_at(&self, last: Index) -> bool {
         let ends = [self.log.last_index(), self.commit_index, self.stable_index];
-        ends == [last; 3] && !self.durability.is_waiting() && self.is_hard_state_durable()
+        ends == [last; 3] && !self.durability.has_pending_writes() && self.is_hard_state_durable()
     }
 
     /// Counts ticks that passed while the group was quiescent (idle, without heartbeats). They advance no timeout, only

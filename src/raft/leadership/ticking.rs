@@ -122,7 +122,8 @@ impl Replica {
                     progress.count_ticks(ticks, repeat_ticks);
                 }
                 leader.ticks_since_round = leader.ticks_since_round.saturating_add(ticks);
-                leader.append_rounds_ticks = leader.append_rounds_ticks.saturating_sub(ticks);
+                leader.append_rounds_left_ticks =
+                    leader.append_rounds_left_ticks.saturating_sub(ticks);
                 leader.transfer = leader.transfer.and_then(|transfer| transfer.after(ticks));
             }
             RoleState::Follower(follower) => {
@@ -145,7 +146,7 @@ impl Replica {
             "a leader's term is not durable"
         );
         let is_heartbeat_due = leader.ticks_since_round >= self.options.heartbeat_ticks.number();
-        if self.quorum_ticks(leader) == 0 {
+        if self.ticks_to_quorum_loss(leader) == 0 {
             return self.become_follower(self.hard_state.term, effects);
         }
         if self.is_disk_stalled() {
@@ -184,16 +185,16 @@ impl Replica {
     fn leader_due(&self, leader: &Leader) -> u32 {
         let repeat_ticks = self.options.heartbeat_ticks.number();
         let heartbeat = repeat_ticks.saturating_sub(leader.ticks_since_round);
-        let disk = if self.durability.is_waiting() {
+        let disk = if self.durability.has_pending_writes() {
             let stalled_ticks = self.durability.stalled_ticks();
-            self.stall_ticks().saturating_sub(stalled_ticks)
+            self.stall_limit_ticks().saturating_sub(stalled_ticks)
         } else {
             u32::MAX
         };
         let transfer = leader.transfer.as_ref();
         let transfer = transfer.map_or(u32::MAX, |transfer| transfer.left_ticks);
         heartbeat
-            .min(self.quorum_ticks(leader))
+            .min(self.ticks_to_quorum_loss(leader))
             .min(disk)
             .min(transfer)
     }
@@ -220,7 +221,7 @@ impl Replica {
     ///
     /// A member counts for one minimum election timeout after its last response. Requests from the member do not count,
     /// because they do not show that the leader's own messages are arriving.
-    fn quorum_ticks(&self, leader: &Leader) -> u32 {
+    fn ticks_to_quorum_loss(&self, leader: &Leader) -> u32 {
         let timeout_ticks = self.options.election_ticks_min.number();
         let all = leader.members.iter();
         let all = all.map(|(_, member)| member.ticks_until_timeout(timeout_ticks));

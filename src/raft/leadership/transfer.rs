@@ -142,7 +142,7 @@ impl Replica {
     /// After two maximum election timeouts, a leader gives up leadership unless it is the only voter. It does so even
     /// if this group has no pending write, because the group's next command would have to wait for the disk.
     pub fn on_stalled_disk(&mut self, stalled: Ticks, effects: &mut Vec<Effect>) {
-        if self.is_leader() && !self.is_alone() && stalled.number() >= self.stall_ticks() {
+        if self.is_leader() && !self.is_alone() && stalled.number() >= self.stall_limit_ticks() {
             self.hand_over(effects);
         }
         self.finish_input(effects);

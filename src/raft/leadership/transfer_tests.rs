@@ -103,7 +103,7 @@ fn who_has_just_started_does_not_campaign_even_when_asked() {
 #[test]
 fn a_leader_without_writes_hands_over_when_its_host_finds_the_disk_silent() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    let stall_ticks = stage.replica.stall_ticks();
+    let stall_ticks = stage.replica.stall_limit_ticks();
     let early = Ticks::new(stall_ticks - 1);
     stage.replica.on_stalled_disk(early, &mut stage.effects);
     assert_eq!(stage.replica.role(), Role::Leader);

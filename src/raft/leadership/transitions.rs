@@ -129,7 +129,7 @@ impl Replica {
             term_start: last_index.next(),
             round: Round(0),
             ticks_since_round: 0,
-            append_rounds_ticks: 0,
+            append_rounds_left_ticks: 0,
             is_round_of_append: false,
             reads: LeaderReads::default(),
             transfer: None,

@@ -208,18 +208,18 @@ impl Durability {
     }
 
     /// Returns whether any write is still pending.
-    pub(crate) fn is_waiting(&self) -> bool {
+    pub(crate) fn has_pending_writes(&self) -> bool {
         self.durable < self.issued
     }
 
     /// Advances the timer that detects a stalled disk.
     pub(crate) fn count_ticks(&mut self, ticks: u32) {
-        if self.is_waiting() {
+        if self.has_pending_writes() {
             self.stalled_ticks = self.stalled_ticks.saturating_add(ticks);
         } else {
             self.stalled_ticks = 0;
         }
-        let (waits, stalled) = (self.is_waiting(), self.stalled_ticks);
+        let (waits, stalled) = (self.has_pending_writes(), self.stalled_ticks);
         assert!(
             waits || stalled == 0,
             "stalled for {stalled} ticks, and nothing is under way"

@@ -133,7 +133,7 @@ impl MemoryState {
     }
 
     /// Returns the remembered promises of `member`.
-    pub(crate) fn of(&self, member: ReplicaNumber) -> MemberPromises {
+    pub(crate) fn promises_of_member(&self, member: ReplicaNumber) -> MemberPromises {
         let search = self.search(member).ok();
         search
             .and_then(|at| self.members.get(at))
@@ -142,12 +142,12 @@ impl MemoryState {
 
     /// Merges `seen` into the remembered promises of `member`.
     pub(crate) fn add(&mut self, member: ReplicaNumber, seen: MemberPromises) {
-        self.replace(member, self.of(member).merge(seen));
+        self.replace(member, self.promises_of_member(member).merge(seen));
     }
 
     /// Replaces the remembered promises of `member` with `seen`.
     pub(crate) fn replace(&mut self, member: ReplicaNumber, seen: MemberPromises) {
-        if self.of(member) == seen {
+        if self.promises_of_member(member) == seen {
             return;
         }
         self.is_changed = true;
@@ -159,7 +159,7 @@ impl MemoryState {
 
     /// Records that `member` has sent a message in the term `answered`.
     pub(crate) fn note_term(&mut self, member: ReplicaNumber, answered: Term) {
-        if self.detects_rollbacks && self.of(member).answered < answered {
+        if self.detects_rollbacks && self.promises_of_member(member).answered < answered {
             let seen = MemberPromises {
                 answered,
                 ..MemberPromises::default()

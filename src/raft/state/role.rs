@@ -55,7 +55,7 @@ pub(crate) struct Leader {
     /// Whether the latest round was started by an append instead of heartbeats.
     pub(crate) is_round_of_append: bool,
     /// For how many more ticks appends may replace heartbeats.
-    pub(crate) append_rounds_ticks: u32,
+    pub(crate) append_rounds_left_ticks: u32,
     pub(crate) reads: LeaderReads,
     pub(crate) transfer: Option<Transfer>,
     /// Whether this leader has asked a member to campaign in this term. If so, the member could be elected at any
@@ -127,7 +127,7 @@ impl Leader {
     /// Discards the match index and the pending read requests of a member that has restarted or reconnected.
     pub(crate) fn reset_member(&mut self, member: ReplicaNumber) {
         self.reads.forget(member);
-        self.append_rounds_ticks = 0;
+        self.append_rounds_left_ticks = 0;
         if let Some(progress) = self.progress_mut(member) {
             progress.on_member_restart();
         }

@@ -241,7 +241,7 @@ impl Stage {
         entries: &[EntryView<'_>],
     ) {
         self.replica
-            .on_append_without_room(number(from), &append, entries, &mut self.effects);
+            .on_append_without_space(number(from), &append, entries, &mut self.effects);
         self.replica.check();
     }
 

@@ -15,7 +15,7 @@ pub(super) const ROOT: &str = "root";
 
 /// The overhead, in bytes, that counts towards `ACCOUNT_BYTES_MAX` for each role of a user and each permission of a
 /// role.
-const ITEM_BYTES: usize = 16;
+const ITEM_OVERHEAD_BYTES: usize = 16;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct User {
@@ -75,13 +75,13 @@ impl Accounts {
             Manage::AddUser(name, hash) => self.add_user(name, hash)?,
             Manage::DeleteUser(name) => {
                 self.users.take(name).ok_or(Denial::NoUser)?;
-                self.tokens.end_all_of(name);
+                self.tokens.revoke_all_of(name);
             }
             Manage::SetPassword(name, hash) => {
                 let user = self.users.get_mut(name).ok_or(Denial::NoUser)?;
                 require(hash.len() <= HASH_BYTES_MAX, Refused::TooLarge)?;
                 user.hash = user.hash.as_ref().map(|_| hash.to_vec());
-                self.tokens.end_all_of(name);
+                self.tokens.revoke_all_of(name);
             }
             Manage::GrantRole(user, role) if self.user(user)?.has(role) => return Ok(()),
             Manage::GrantRole(user, role) => self.grant_role(user, role)?,
@@ -138,7 +138,7 @@ impl Accounts {
             Denial::NoRole,
         )?;
         let roles = &mut self.users.get_mut(user).ok_or(Denial::NoUser)?.roles;
-        let bytes: usize = roles.iter().map(|it| it.len() + ITEM_BYTES).sum();
+        let bytes: usize = roles.iter().map(|it| it.len() + ITEM_OVERHEAD_BYTES).sum();
         require(bytes + role.len() <= ACCOUNT_BYTES_MAX, Refused::TooLarge)?;
         roles.insert(roles.partition_point(|it| it.as_str() < role), role.into());
         Ok(())
@@ -165,7 +165,7 @@ impl Accounts {
         let bytes = all
             .iter()
             .chain([new])
-            .map(|it| it.key.len() + it.range_end.len() + ITEM_BYTES);
+            .map(|it| it.key.len() + it.range_end.len() + ITEM_OVERHEAD_BYTES);
         require(bytes.sum::<usize>() <= ACCOUNT_BYTES_MAX, Refused::TooLarge)?;
         all.insert(all.partition_point(|it| it.key <= new.key), new.clone());
         Ok(())

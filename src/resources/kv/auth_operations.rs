@@ -17,7 +17,7 @@ use core::time::Duration;
 use margay_machine::{Answer, Apply, Commit, Context, Shortage, TIMER_NS_MAX, View, shared};
 
 /// The length of the prefix of a bcrypt hash that consists of the header (such as `$2a$10$`) and the salt.
-const SALTED_BYTES: usize = 29;
+const SALT_PREFIX_BYTES: usize = 29;
 
 /// The maximum number of names in a page. A full page of the longest names still fits into an answer.
 const PAGE_NAMES_MAX: usize = 512;
@@ -46,7 +46,7 @@ impl Kv {
         require(accounts.is_enabled, Denial::NotEnabled)?;
         let user = accounts.users.get(user).ok_or(Denial::WrongPassword)?;
         let hash = user.hash.as_deref().ok_or(Denial::NoPassword)?;
-        require(hash.len() > SALTED_BYTES, Denial::WrongPassword).map(|()| hash)
+        require(hash.len() > SALT_PREFIX_BYTES, Denial::WrongPassword).map(|()| hash)
     }
 }
 
@@ -167,7 +167,7 @@ impl Answer<Salt<'_>> for Kv {
     type Output<'a> = Result<&'a [u8], Refused>;
 
     fn answer<'a>(&'a self, Salt(user): Salt<'_>, _: &View) -> Self::Output<'a> {
-        Ok(&self.hash_of(user)?[..SALTED_BYTES])
+        Ok(&self.hash_of(user)?[..SALT_PREFIX_BYTES])
     }
 }
 

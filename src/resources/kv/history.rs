@@ -143,7 +143,7 @@ impl History {
 
     /// Jumps to a revision that no client can have seen, and discards the history without a grace period. Reads in
     /// progress cannot continue.
-    pub(super) fn bump(&mut self, revision: u64) {
+    pub(super) fn jump_to(&mut self, revision: u64) {
         self.revision = revision.max(self.revision + 1);
         self.compacted = self.revision;
         self.floor = self.revision;

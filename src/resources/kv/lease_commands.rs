@@ -27,7 +27,7 @@ const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 
 /// The delay by which `pace_expiry` postpones the expiry timer. It is longer than the interval between two `FreeRoom`
 /// commands, so the timer does not fire while they keep coming.
-const EXPIRY_PAUSE: Duration = Duration::from_secs(3);
+const EXPIRY_DELAY: Duration = Duration::from_secs(3);
 
 impl Kv {
     pub(super) fn expire(&mut self, context: &mut Context<Self>, may_pause: bool) {
@@ -54,7 +54,7 @@ impl Kv {
             self.expire_up_to(KEYS_AT_ONCE_MAX / 2, context, true);
         }
         if !self.paused.has_work() {
-            set_timer(context, EXPIRY, EXPIRY_PAUSE);
+            set_timer(context, EXPIRY, EXPIRY_DELAY);
         }
     }
 

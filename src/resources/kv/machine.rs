@@ -37,7 +37,7 @@ pub(super) const TOKEN_END: TimerKey = (3, 0);
 
 /// The interval at which a store checks whether a session still pins its history. A pin delays the end of a grace
 /// period.
-const PINNED_PAUSE: Duration = Duration::from_secs(1);
+const PIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of changes that are reclaimed in one batch.
 pub(super) const RECLAIMED_AT_ONCE: usize = 1_000;
@@ -196,7 +196,7 @@ impl Kv {
             let State {
                 history, versions, ..
             } = &mut self.state;
-            history.bump(
+            history.jump_to(
                 serial_at(context.serial(), 0).saturating_add(self.limits.first_revision - 1),
             );
             versions.on_floor_moved(history.floor());
@@ -301,7 +301,7 @@ impl Machine for Kv {
     fn new(limits: Limits) -> Self {
         let mut state = State::default();
         if limits.first_revision > 1 {
-            state.history.bump(limits.first_revision);
+            state.history.jump_to(limits.first_revision);
         }
         Self::restore(limits, state)
     }
@@ -360,7 +360,7 @@ impl Machine for Kv {
         self.run_callback(context, |kv, context| match key {
             EXPIRY => kv.expire(context, true),
             TOKEN_END => kv.expire_tokens(context),
-            GRACE_END if kv.is_pinned() => set_timer(context, GRACE_END, PINNED_PAUSE),
+            GRACE_END if kv.is_pinned() => set_timer(context, GRACE_END, PIN_CHECK_INTERVAL),
             GRACE_END => {
                 let State {
                     history, versions, ..

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 /// about this many steps of that length, so they need no shortcut.
 const LONG_STEPS_MAX: u32 = 64;
 /// A predecessor within this distance always counts as near, however short the past is.
-const LINKED_DISTANCE_MIN: u32 = 4_096;
+const NEAR_DISTANCE: u32 = 4_096;
 
 /// The state of a key after one change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -93,7 +93,7 @@ impl PastVersions {
     /// lower indexes.
     pub(super) fn linked(&self, version: Version, index: u32) -> PastVersion {
         let distance = index.wrapping_sub(self.index_of(version.previous));
-        if distance > LINKED_DISTANCE_MIN.max(self.len() / LONG_STEPS_MAX) {
+        if distance > NEAR_DISTANCE.max(self.len() / LONG_STEPS_MAX) {
             return PastVersion::new(version);
         }
         let near = self.get(version.previous);

@@ -35,7 +35,7 @@ const SKIP_KEYS_MAX: usize = 4_096;
 pub(super) const UNDONE_CHANGES_MAX: usize = 16_384;
 
 /// Below this number of keys or changes, visiting them one by one is cheaper than any shortcut.
-const STEPS_MIN: usize = 32;
+const SHORTCUT_MIN: usize = 32;
 
 /// The maximum number of bytes of a long value that a pair normally contains. Test:
 /// `a_large_transaction_comes_in_two_pieces`.
@@ -80,7 +80,7 @@ fn fill<'a>(
     for (visits, (key, version)) in found.enumerate() {
         let is_full = visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX;
         beyond_limit += usize::from(page.count >= range.pairs_max);
-        if (beyond_limit == STEPS_MIN || (is_full && beyond_limit > 0))
+        if (beyond_limit == SHORTCUT_MIN || (is_full && beyond_limit > 0))
             && let Some(rest) = count_from(key.borrow())
         {
             page.count += rest;
@@ -157,7 +157,7 @@ impl Kv {
         let (mut listed, mut visits, mut misses) = (versions.changes(query.from), 0, 0);
         while let Some((position, key)) = listed.next().filter(|(it, _)| *it < end) {
             if visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX {
-                next = match misses >= STEPS_MIN && *key_count <= SKIP_KEYS_MAX {
+                next = match misses >= SHORTCUT_MIN && *key_count <= SKIP_KEYS_MAX {
                     true => versions.next_change(query.keys, position).min(end),
                     false => position,
                 };
@@ -168,7 +168,7 @@ impl Kv {
                 misses += 1;
                 // There have been at least as many misses as the range has keys, so it pays to look up the next change
                 // of each key, and to continue there.
-                if misses >= STEPS_MIN && misses >= *key_count {
+                if misses >= SHORTCUT_MIN && misses >= *key_count {
                     listed = versions.changes(versions.next_change(query.keys, position));
                 }
                 continue;

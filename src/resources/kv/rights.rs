@@ -174,7 +174,7 @@ impl<'a> AllowedKeys<'a> {
         self.rights
             .roles()
             .filter_map(nearest)
-            .any(|it| self.is_given_by(it) && has_all(it))
+            .any(|it| self.is_granted_by(it) && has_all(it))
     }
 
     /// Returns the exclusive end of the span that contains `key`, or `None` if that span is unbounded. Fails if no span
@@ -192,7 +192,7 @@ impl<'a> AllowedKeys<'a> {
             .rights
             .roles()
             .flatten()
-            .filter(|it| self.is_given_by(it));
+            .filter(|it| self.is_granted_by(it));
         let mut spans: Vec<Span<'a>> = given.map(|it| (&*it.key, it.keys().end())).collect();
         spans.sort_by_key(|it| it.0);
         spans.dedup_by(|next, (_, end)| {
@@ -208,7 +208,7 @@ impl<'a> AllowedKeys<'a> {
         spans
     }
 
-    fn is_given_by(&self, permission: &Permission) -> bool {
+    fn is_granted_by(&self, permission: &Permission) -> bool {
         permission.access == self.access || permission.access == Access::ReadWrite
     }
 }

@@ -62,7 +62,7 @@ impl Tokens {
         }
     }
 
-    pub(super) fn end_all_of(&mut self, user: &str) {
+    pub(super) fn revoke_all_of(&mut self, user: &str) {
         let own = self.tokens.iter().filter(|(_, (of, _))| of == user);
         for token in own.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.remove(&token);

@@ -31,7 +31,7 @@ use margay_machine::shared::BytesMap;
 const VERSION_OVERHEAD_BYTES: u64 = 240;
 
 /// The number of keys that a range deletion processes in one batch. A batch fits into the CPU's first-level cache.
-const RUN_KEYS: usize = 256;
+const BATCH_KEYS: usize = 256;
 
 /// The number of changes by which `reclaim` prefetches ahead of the change that it frees.
 const RECLAIM_AHEAD: u32 = 8;
@@ -207,7 +207,7 @@ impl Versions {
     /// Returns the number of the predecessor of a live version, or a number that refers to nothing if there is none.
     /// The stored link is not trusted if the live version's change has been reclaimed: numbers wrap around, so an old
     /// link may refer to a version of another key.
-    fn before_living(&self, version: &Version) -> ItemNumber {
+    fn predecessor_of(&self, version: &Version) -> ItemNumber {
         let is_listed = self
             .changes
             .at(0)
@@ -234,7 +234,7 @@ impl Versions {
         let mut live_in = self.live_in(keys, from).peekable();
         iter::from_fn(move || {
             match live_in.next_if(|(key, _)| deleted.peek().is_none_or(|other| *key < other.0)) {
-                Some((key, version)) => Some((key, Some(version), self.before_living(version))),
+                Some((key, version)) => Some((key, Some(version), self.predecessor_of(version))),
                 None => deleted.next().map(|(key, newest)| (key, None, *newest)),
             }
         })
@@ -271,7 +271,7 @@ impl Versions {
     pub(super) fn made_at(&self, key: &SharedBytes, position: Position) -> Option<&Version> {
         let live = self.live.get(key);
         let past = live
-            .map(|it| self.before_living(it))
+            .map(|it| self.predecessor_of(it))
             .or_else(|| self.deleted.get(key).copied())?;
         self.newest(live, past, |it| it <= position)
             .filter(|it| it.position() == position)
@@ -324,7 +324,7 @@ impl Versions {
 
     /// Moves a version that was live to the past, and returns its number there.
     fn retire(&mut self, key: &SharedBytes, mut version: Version) -> ItemNumber {
-        version.previous = self.before_living(&version);
+        version.previous = self.predecessor_of(&version);
         self.live_bytes -= bytes_of(key, &version);
         self.past_bytes += bytes_of(key, &version);
         self.past.append(version)
@@ -391,8 +391,10 @@ impl Versions {
     ) -> usize {
         let ranks = self.ranks(keys, &[]);
         let count = count.min(ranks.len());
-        for done in (0..count).step_by(RUN_KEYS) {
-            let run = self.live.take_run(ranks.start, RUN_KEYS.min(count - done));
+        for done in (0..count).step_by(BATCH_KEYS) {
+            let run = self
+                .live
+                .take_run(ranks.start, BATCH_KEYS.min(count - done));
             run.iter().for_each(|(key, _)| key.prefetch_counts());
             let deletions = Vec::from_iter(run.into_iter().map(|(key, old)| {
                 on_deleted(&key, old.lease);

@@ -134,8 +134,8 @@ impl UnsortedPast {
             true => Some(version.position()),
             false => newer.or_else(|| live.get(&key).map(Version::position)),
         };
-        // A version without an owner gets the default position. No change has that position, so `assign` detects the
-        // error.
+        // A version without an owner gets the default position. No change has that position, so `assign_owners` detects
+        // the error.
         let owner = owner.unwrap_or_default();
         self.owners
             .push((owner.revision, owner.change, Reverse(self.past.len())));
@@ -164,7 +164,7 @@ impl UnsortedPast {
 }
 
 /// Sets `owns_from` of each change. Returns `None` if a version belongs to no change.
-fn assign(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
+fn assign_owners(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
     let mut next = 0;
     for index in 0..versions.changes.len() {
         let listed = versions.changes.at_mut(index)?;
@@ -314,7 +314,7 @@ impl<'de> Visitor<'de> for VersionsVisitor {
             floor_bytes: size()?,
         };
         let linked = sorted
-            .and_then(|()| assign(&mut versions, &read.owners))
+            .and_then(|()| assign_owners(&mut versions, &read.owners))
             .and_then(|()| link(&mut versions));
         linked
             .map(|()| versions)

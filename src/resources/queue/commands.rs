@@ -171,7 +171,7 @@ impl Queues {
     }
 
     /// Takes up to `count` due items out of a lane: first from its pile, and then fresh items.
-    fn choose(&mut self, lane: &Lane, count: usize, now_ns: u64) -> Batch {
+    fn take_batch(&mut self, lane: &Lane, count: usize, now_ns: u64) -> Batch {
         let mut batch = Batch {
             items: Vec::new(),
             keys: Vec::new(),
@@ -243,7 +243,7 @@ impl Queues {
         state.old_runs.insert((name.clone(), old), ());
         state.tasks.insert((now_ns, task), ());
         self.store.subtract_delayed(&name, u64::MAX);
-        self.count_due(&name, now_ns);
+        self.mark_due(&name, now_ns);
         Some(pile.count + self.store.subtract_fresh(&name, u64::MAX))
     }
 }
@@ -271,7 +271,7 @@ impl ApplyKept<Push<'_>> for Queues {
             self.state.queues.insert(lane.name.clone(), queue);
         }
         self.store_parts((index, commit.time), push, 0..Self::parts(push), &keep);
-        self.count_due(&lane.name, commit.time.number());
+        self.mark_due(&lane.name, commit.time.number());
         self.wake(&lane, push.items.len(), context);
         self.set_timer(context);
         Ok(id_of(index, 0))
@@ -306,7 +306,7 @@ impl Apply<Take<'_>> for Queues {
         }
         self.note_era(context);
         let count = batch_size(take.count).min(capacity);
-        let Batch { items, keys, .. } = self.choose(&lane, count, commit.time.number());
+        let Batch { items, keys, .. } = self.take_batch(&lane, count, commit.time.number());
         let state = &mut self.state;
         state.stop_waiting(session, &lane);
         if let Some(queue) = state.queues.get(&lane.name).filter(|_| !items.is_empty()) {

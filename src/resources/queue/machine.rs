@@ -158,7 +158,7 @@ impl Queues {
 
     /// Updates the queue's count of delayed items for up to `SLICE_ITEMS` fresh items that have become due. Schedules a
     /// task for the next delayed item. Returns the number of items that became due.
-    pub(super) fn count_due(&mut self, name: &Name, now_ns: u64) -> usize {
+    pub(super) fn mark_due(&mut self, name: &Name, now_ns: u64) -> usize {
         let Some(queue) = self.state.queues.get_mut(name) else {
             return 0;
         };
@@ -281,7 +281,7 @@ impl Queues {
                 }
                 (pile_keys.len(), pile_keys.len() < left)
             }
-            DeferredTask::CountDue(name) => (self.count_due(name, context.time().number()), true),
+            DeferredTask::CountDue(name) => (self.mark_due(name, context.time().number()), true),
             DeferredTask::EndDelay(name, pile, _) => {
                 let queue = self.state.queues.get_mut(name);
                 if let Some(queue) = queue.filter(|it| it.pile(false).id == *pile) {

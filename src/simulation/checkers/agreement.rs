@@ -60,7 +60,7 @@ pub struct ObservedGroup {
     /// The effect chain that was first seen at each applied index.
     chains: BTreeMap<Index, [u8; 16]>,
     /// The effect chains of the machine that deliberately computes different outputs.
-    mistaken_chains: BTreeMap<Index, [u8; 16]>,
+    differing_chains: BTreeMap<Index, [u8; 16]>,
     /// Whether the deliberately differing machine has sent its state to another replica before a majority could compare
     /// that state. The chains of other replicas may then be wrong too.
     is_mistake_copied: bool,
@@ -125,7 +125,7 @@ impl ObservedGroup {
     /// the highest index with a chain from each side counts. Returns `false` if the differing state may have been
     /// copied to other replicas.
     pub(crate) fn has_diverged(&self) -> bool {
-        let mut newest_first = self.mistaken_chains.iter().rev();
+        let mut newest_first = self.differing_chains.iter().rev();
         let differs = newest_first.find_map(|(at, chain)| Some(self.chains.get(at)? != chain));
         differs == Some(true) && !self.is_mistake_copied
     }
@@ -233,7 +233,7 @@ impl AgreementChecker {
     #[must_use]
     pub fn may_stay_full(&self) -> bool {
         let mut mistake_plans = self.mistake_plans.values();
-        self.may_machine_stop() || mistake_plans.any(|mistake_plan| mistake_plan.ballast_kib > 0)
+        self.may_machine_stop() || mistake_plans.any(|mistake_plan| mistake_plan.padding_kib > 0)
     }
 
     /// Checks all replicas of one shard of the node at `slot`.
@@ -401,7 +401,7 @@ impl AgreementChecker {
         if !is_unloaded
             && mistake_plan.is_some_and(|mistake_plan| mistake_plan.is_at(Mistake::Differs, slot))
         {
-            observed.mistaken_chains.insert(applied, view.host.chain());
+            observed.differing_chains.insert(applied, view.host.chain());
             observed.is_mistake_copied |= view.awaits_witness;
         } else if !is_unloaded && !observed.is_mistake_copied {
             observed.note_chain(view.host)?;

@@ -30,7 +30,7 @@ struct Listener {
     timeout_ns: u64,
     /// The events up to this number may be missing, because at some time they were too old, or too many were
     /// unacknowledged.
-    droppable: u64,
+    droppable_up_to: u64,
     /// The number of the last event whose acknowledgement is in the log.
     received: u64,
     /// The index of the entry that ended the session.
@@ -146,8 +146,8 @@ impl EventModel {
     fn check_receipt(&self, receipt: &Receipt) -> Result<(), String> {
         for (session, listener) in &self.listeners {
             let (before, last) = (
-                listener.before_command(receipt.index),
-                listener.up_to(receipt.index),
+                listener.last_event_before(receipt.index),
+                listener.last_event_up_to(receipt.index),
             );
             let arrived = receipt.arrived.get(session).copied().unwrap_or(0);
             if before < last
@@ -171,18 +171,18 @@ impl Listener {
             .partition_point(|it| now.since_ns(it.1) > self.timeout_ns) as u64;
         let beyond = old.max((self.events.len() as u64).saturating_sub(PENDING_MAX));
         if beyond > self.received {
-            self.droppable = beyond;
+            self.droppable_up_to = beyond;
         }
     }
 
     /// Returns the number of the session's last event at or before the log index `index`.
-    fn up_to(&self, index: Index) -> u64 {
+    fn last_event_up_to(&self, index: Index) -> u64 {
         self.events.partition_point(|it| it.0 <= index) as u64
     }
 
     /// Returns the number of the session's last event before the command at `index`. Timers (events marked `'t'`) fire
     /// before the command of the same entry, so their events count.
-    fn before_command(&self, index: Index) -> u64 {
+    fn last_event_before(&self, index: Index) -> u64 {
         self.events
             .partition_point(|it| it.0 < index || (it.0 == index && it.2.0 == 't')) as u64
     }
@@ -197,12 +197,12 @@ impl Listener {
                     let known = usize::try_from(number - 1)
                         .ok()
                         .and_then(|at| self.events.get(at));
-                    let follows = number == last + 1 || number - 1 <= self.droppable;
+                    let follows = number == last + 1 || number - 1 <= self.droppable_up_to;
                     number > passed
                         && follows
                         && known.is_some_and(|it| (it.0, it.2) == (index, event))
                 }
-                Delivery::Answer(index) => last <= self.before_command(index),
+                Delivery::Answer(index) => last <= self.last_event_before(index),
                 Delivery::QueryAnswer(_) => true,
             };
             if !is_right {
@@ -212,8 +212,8 @@ impl Listener {
             }
             match delivered {
                 Delivery::Event(number, ..) => (last, passed) = (number, number),
-                Delivery::Answer(index) => passed = passed.max(self.before_command(index)),
-                Delivery::QueryAnswer(index) => passed = passed.max(self.up_to(index)),
+                Delivery::Answer(index) => passed = passed.max(self.last_event_before(index)),
+                Delivery::QueryAnswer(index) => passed = passed.max(self.last_event_up_to(index)),
             }
         }
         Ok(())

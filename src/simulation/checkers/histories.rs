@@ -46,7 +46,7 @@ pub struct HistoryChecker {
     /// A separate checker for each combination of a stamp and a history number.
     agreements: BTreeMap<(Stamp, u32), AgreementChecker>,
     /// The list of recoveries that led to each history, as seen in the replicas' configurations.
-    lists: BTreeMap<(StampedGroup, u32), History>,
+    recovery_lists: BTreeMap<(StampedGroup, u32), History>,
     /// The durable part of each replica's log, when the replica was last seen.
     logs: BTreeMap<(NetworkSlot, GroupId), (Identity, LogPrefix)>,
     /// The longest prefix of the log that each replica had both committed and made durable. The record stays after the
@@ -68,7 +68,7 @@ impl HistoryChecker {
         self.lost = lost;
         let committed = std::mem::take(&mut self.committed).into_iter();
         let kept = committed.filter(|((slot, group, identity), prefix)| {
-            !self.lost.contains(slot) && self.is_kept((*group, identity.0), prefix)
+            !self.lost.contains(slot) && self.has_survived((*group, identity.0), prefix)
         });
         self.committed = kept.collect();
     }
@@ -80,7 +80,9 @@ impl HistoryChecker {
             self.dropped.insert((slot, group, identity));
             let committed = std::mem::take(&mut self.committed).into_iter();
             let kept = committed.filter(|((_, id, identity), prefix)| {
-                *id != group || !log.includes(prefix) || self.is_kept((group, identity.0), prefix)
+                *id != group
+                    || !log.includes(prefix)
+                    || self.has_survived((group, identity.0), prefix)
             });
             self.committed = kept.collect();
         }
@@ -99,7 +101,7 @@ impl HistoryChecker {
                 }
                 agreement.check_replica(slot, shard, &view)?;
                 agreement.expiries.clear();
-                has_ended |= self.note(slot, &view);
+                has_ended |= self.note_replica(slot, &view);
                 present.push(view.group);
             }
         }
@@ -116,11 +118,13 @@ impl HistoryChecker {
 
     /// Records the log and the history of a replica. Returns whether this replica has replaced another replica of the
     /// same group id on the node.
-    fn note(&mut self, slot: NetworkSlot, view: &ReplicaView<'_>) -> bool {
+    fn note_replica(&mut self, slot: NetworkSlot, view: &ReplicaView<'_>) -> bool {
         let (replica, group) = (view.replica, view.group);
         let identity = (view.stamp, view.history, replica.number());
         let history = &replica.configuration().history;
-        let list = self.lists.entry(((group, view.stamp), history.number()));
+        let list = self
+            .recovery_lists
+            .entry(((group, view.stamp), history.number()));
         list.or_insert_with(|| history.clone());
         if self.dropped.contains(&(slot, group, identity)) {
             return false;
@@ -139,7 +143,7 @@ impl HistoryChecker {
         before.is_some_and(|it| it.0 != identity)
     }
 
-    fn is_kept(&self, name: StampedGroup, prefix: &LogPrefix) -> bool {
+    fn has_survived(&self, name: StampedGroup, prefix: &LogPrefix) -> bool {
         let mut logs = self.logs.iter();
         logs.any(|((slot, group), (identity, log))| {
             (*group, identity.0) == name && !self.lost.contains(slot) && log.includes(prefix)
@@ -150,7 +154,8 @@ impl HistoryChecker {
         // This is checked only after nodes were lost. Before that, a replica may end normally while its entries are
         // still being written to the disks of other nodes.
         let mut committed = self.committed.iter().filter(|_| !self.lost.is_empty());
-        match committed.find(|((_, group, it), prefix)| !self.is_kept((*group, it.0), prefix)) {
+        match committed.find(|((_, group, it), prefix)| !self.has_survived((*group, it.0), prefix))
+        {
             Some(((slot, group, identity), prefix)) => Err(format!(
                 "no survivor has group {group} up to entry {} any more, which {identity:?} on node {slot} committed",
                 prefix.last
@@ -189,14 +194,17 @@ impl HistoryChecker {
 
     /// Returns all pairs of different histories of the same group, in both orders.
     fn pairs(&self) -> impl Iterator<Item = (HistoryEntry<'_>, HistoryEntry<'_>)> {
-        let all = || self.lists.iter();
+        let all = || self.recovery_lists.iter();
         let pairs = all().flat_map(move |own| all().map(move |other| (own, other)));
         pairs.filter(|(own, other)| own.0.0 == other.0.0 && own.0.1 != other.0.1)
     }
 
     /// Returns the number of histories that began with a forced recovery.
     pub(crate) fn recovery_count(&self) -> u64 {
-        self.lists.values().filter(|it| !it.is_first()).count() as u64
+        self.recovery_lists
+            .values()
+            .filter(|it| !it.is_first())
+            .count() as u64
     }
 
     /// Returns the number of pairs of histories that have forked, so that neither continues the other.

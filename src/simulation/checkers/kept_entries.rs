@@ -54,7 +54,7 @@ fn digest_of(parts: impl Iterator<Item = (Index, u16)>) -> [u8; 16] {
 }
 
 /// Returns a description of the problem if a replica on `node` lacks an entry that is live at its newest checkpoint.
-pub(crate) fn absent_entry(node: &Node) -> Option<String> {
+pub(crate) fn describe_missing_entry(node: &Node) -> Option<String> {
     node.shards().find_map(|shard| {
         let mut keeping = shard.replicas().filter(|it| it.host.live().is_some());
         keeping.find_map(|view| {
@@ -86,7 +86,7 @@ pub(crate) struct KeeperModel {
     /// The test machine that is modelled.
     keeper: Keeper,
     /// The stored values, by key.
-    keys: BTreeMap<u8, StoredValue>,
+    values: BTreeMap<u8, StoredValue>,
     /// The number of values that were removed by a timer or by the end of their session.
     ended_count: u64,
 }
@@ -95,7 +95,7 @@ impl KeeperModel {
     pub(crate) fn new(keeper: Keeper) -> Self {
         Self {
             keeper,
-            keys: BTreeMap::new(),
+            values: BTreeMap::new(),
             ended_count: 0,
         }
     }
@@ -103,12 +103,12 @@ impl KeeperModel {
     /// Fires the timers that are due at an entry with the time `now`, up to the limit per entry. Each timer removes its
     /// value.
     pub(crate) fn begin_entry(&mut self, now: LogTime) {
-        let keys = self.keys.iter();
-        let timers = keys.filter_map(|(key, it)| Some((it.deadline?, it.index, *key)));
+        let values = self.values.iter();
+        let timers = values.filter_map(|(key, it)| Some((it.deadline?, it.index, *key)));
         let mut due: Vec<_> = timers.filter(|it| it.0 <= now).collect();
         due.sort_unstable();
         for (_, (.., key)) in (0..TIMERS_PER_ENTRY_MAX).zip(due) {
-            self.keys.remove(&key);
+            self.values.remove(&key);
             self.ended_count += 1;
         }
     }
@@ -117,7 +117,7 @@ impl KeeperModel {
         if self.keeper == Keeper::Rental {
             let is_own =
                 |key: &u8, it: &mut StoredValue| ends_with_session(*key) && it.session == session;
-            self.ended_count += self.keys.extract_if(.., is_own).count() as u64;
+            self.ended_count += self.values.extract_if(.., is_own).count() as u64;
         }
     }
 
@@ -128,7 +128,7 @@ impl KeeperModel {
         operation: u16,
         bytes: &[u8],
     ) -> Result<Vec<u8>, postcard::Error> {
-        let (keys, value, expected) = match operation {
+        let (values, value, expected) = match operation {
             1 => postcard::from_bytes(bytes).map(|Put { key, value }| (key, Some(value), None))?,
             2 => postcard::from_bytes(bytes).map(|Delete { key }| (key, None, None))?,
             _ => {
@@ -137,10 +137,10 @@ impl KeeperModel {
             }
         };
         let mut found = 0;
-        for (part, &key) in (0..).zip(keys) {
-            found = self.keys.get(&key).map_or(0, |it| it.index.number());
+        for (part, &key) in (0..).zip(values) {
+            found = self.values.get(&key).map_or(0, |it| it.index.number());
             let Some(value) = value else {
-                self.keys.remove(&key);
+                self.values.remove(&key);
                 continue;
             };
             let expected = expected.or((self.keeper == Keeper::Pallets).then_some(0));
@@ -153,18 +153,18 @@ impl KeeperModel {
                     deadline: (self.keeper == Keeper::Rental).then_some(deadline),
                     value: value.to_vec(),
                 };
-                self.keys.insert(key, stored);
+                self.values.insert(key, stored);
             }
         }
         postcard::to_allocvec(&match self.keeper {
             Keeper::Shelf => found,
-            Keeper::Pallets => self.keys.len() as u64,
+            Keeper::Pallets => self.values.len() as u64,
             Keeper::Rental => self.ended_count,
         })
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Found<'_>> {
-        self.keys.get(key.first()?).map(|it| Found {
+        self.values.get(key.first()?).map(|it| Found {
             version: it.index.number(),
             value: &it.value,
         })
@@ -176,7 +176,7 @@ impl KeeperModel {
         let Some((_, kept)) = states.digests.get(&index) else {
             return Ok(());
         };
-        let mut parts: Vec<_> = self.keys.values().map(|it| (it.index, it.part)).collect();
+        let mut parts: Vec<_> = self.values.values().map(|it| (it.index, it.part)).collect();
         parts.sort_unstable();
         match digest_of(parts.iter().copied()) == *kept {
             true => Ok(()),

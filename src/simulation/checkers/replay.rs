@@ -59,9 +59,9 @@ struct Model {
     /// The log time of the last entry.
     time: LogTime,
     /// No session's timeout counts from earlier than this time. The first entry of a term may raise it.
-    floor: LogTime,
+    timeout_start_min: LogTime,
     /// The log time at which the latest term began.
-    elected: LogTime,
+    term_start: LogTime,
     /// The number of commands that the counting machines (`bench` and `Publisher`) have applied.
     total: u64,
     /// The version and the value of each key, if the machine is `map`.
@@ -97,8 +97,8 @@ pub fn replay(
         attempts: BTreeMap::new(),
         rules: observed.first_rules.unwrap_or(Rules::FIRST),
         time: LogTime::ZERO,
-        floor: LogTime::ZERO,
-        elected: LogTime::ZERO,
+        timeout_start_min: LogTime::ZERO,
+        term_start: LogTime::ZERO,
         total: 0,
         keys: BTreeMap::new(),
         limits: Limits::default(),
@@ -133,7 +133,7 @@ pub fn replay(
             .iter()
             .filter(|it| !model.sessions.contains_key(&it.0))
         {
-            let led_ns = entry.log_time.since_ns(model.elected);
+            let led_ns = entry.log_time.since_ns(model.term_start);
             check_expiry(*index, *term, *ended, led_ns, observed, history)?;
         }
         if let Some((_, done)) = commands.next_if(|(at, _)| *at == index) {
@@ -196,7 +196,7 @@ fn expired_by(entry: &KnownEntry, model: &Model) -> Vec<(SessionId, u64)> {
     if entry.kind != EntryKind::Expire {
         return Vec::new();
     }
-    let ids = (0..entry.payload.len() / 8).map(|at| number(&entry.payload, 8 * at));
+    let ids = (0..entry.payload.len() / 8).map(|at| read_u64(&entry.payload, 8 * at));
     let known = ids.filter_map(|id| {
         let id = SessionId::new(id);
         Some((id, model.sessions.get(&id)?.timeout_ns))
@@ -241,9 +241,9 @@ impl Model {
         let before = std::mem::replace(&mut self.time, now);
         match entry.kind {
             EntryKind::NoOp => {
-                self.elected = now;
+                self.term_start = now;
                 if self.rules < Rules::READERS || now > before {
-                    self.floor = now;
+                    self.timeout_start_min = now;
                 }
                 Ok(None)
             }
@@ -255,19 +255,19 @@ impl Model {
                 Ok(None)
             }
             EntryKind::Close => {
-                self.end(SessionId::new(number(payload, 0)));
+                self.end(SessionId::new(read_u64(payload, 0)));
                 Ok(None)
             }
             EntryKind::Expire => {
                 for at in 0..payload.len() / 8 {
-                    self.expire(now, SessionId::new(number(payload, 8 * at)));
+                    self.expire(now, SessionId::new(read_u64(payload, 8 * at)));
                 }
                 Ok(None)
             }
             EntryKind::Refresh => {
                 for at in 0..payload.len() / 24 {
-                    let id = SessionId::new(number(payload, 24 * at));
-                    self.events.on_received(id, number(payload, 24 * at + 16));
+                    let id = SessionId::new(read_u64(payload, 24 * at));
+                    self.events.on_received(id, read_u64(payload, 24 * at + 16));
                     if let Some(session) = self.sessions.get_mut(&id) {
                         session.last_active = session.last_active.max(now);
                     }
@@ -292,8 +292,8 @@ impl Model {
     fn open(&mut self, index: Index, now: LogTime, payload: &[u8]) {
         let mut client = [0; 16];
         client.copy_from_slice(&payload[..16]);
-        let attempt = number(payload, 16);
-        let timeout_ms = number(payload, 24) & u64::from(u32::MAX);
+        let attempt = read_u64(payload, 16);
+        let timeout_ms = read_u64(payload, 24) & u64::from(u32::MAX);
         if let Some(known) = self.attempts.get(&client).filter(|it| **it >= attempt) {
             // A repeated request to open a session shows that the client is alive, so it counts as activity.
             let is_active = *known == attempt && self.rules > Rules::FIRST;
@@ -332,8 +332,8 @@ impl Model {
 
     fn expire(&mut self, now: LogTime, id: SessionId) {
         let is_over = |session: &ModelSession| {
-            let silence_ns = now.since_ns(session.last_active.max(self.floor));
-            let is_term_old = now.since_ns(self.elected) >= session.timeout_ns;
+            let silence_ns = now.since_ns(session.last_active.max(self.timeout_start_min));
+            let is_term_old = now.since_ns(self.term_start) >= session.timeout_ns;
             silence_ns >= session.timeout_ns * if is_term_old { 1 } else { 2 }
         };
         if self.sessions.get(&id).is_some_and(is_over) {
@@ -484,6 +484,6 @@ impl Model {
     }
 }
 
-fn number(bytes: &[u8], at: usize) -> u64 {
+fn read_u64(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("8 bytes"))
 }

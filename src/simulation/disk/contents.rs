@@ -277,7 +277,7 @@ impl FileContents {
     }
 
     /// Makes reads of the sectors in `range` fail until those sectors are written again.
-    pub(crate) fn fail_reads(&mut self, range: Range<usize>) {
+    pub(crate) fn mark_unreadable(&mut self, range: Range<usize>) {
         let sectors = range.start / self.sector_bytes..range.end.div_ceil(self.sector_bytes);
         self.unreadable.extend(sectors);
     }
@@ -380,7 +380,7 @@ mod tests {
     #[test]
     fn an_unreadable_sector_is_healed_by_writing_it() {
         let mut contents = written(&[1, 2]);
-        contents.fail_reads(4..8);
+        contents.mark_unreadable(4..8);
         assert_eq!(contents.read(0, &mut [0; 4]).ok(), Some(4));
         assert!(contents.read(0, &mut [0; 8]).is_err());
         contents.begin_write(9, 4, vec![5; 4]);

@@ -101,7 +101,7 @@ impl DiskState {
     /// Counts the start of an operation, and returns its planned fault. Fails if the process with `process_epoch` has
     /// ended, or if the power is off or fails during this operation.
     pub(crate) fn begin(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
-        let fault = self.count(process_epoch)?;
+        let fault = self.count_operation(process_epoch)?;
         if self.is_power_off {
             Err(power_is_off())
         } else {
@@ -112,10 +112,10 @@ impl DiskState {
     /// Counts the start of a write, and returns its planned fault. Unlike `begin`, this succeeds if the power fails
     /// during the operation, because parts of the write may still reach the disk.
     pub(crate) fn begin_write(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
-        self.count(process_epoch)
+        self.count_operation(process_epoch)
     }
 
-    fn count(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
+    fn count_operation(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
         if self.is_power_off || self.process_epoch != process_epoch {
             return Err(power_is_off());
         }

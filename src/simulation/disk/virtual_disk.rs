@@ -258,7 +258,7 @@ impl VirtualDisk {
     /// Makes reads of the sectors in `range` fail until those sectors are written again.
     pub fn fail_reads(&self, path: &Path, range: Range<u64>) -> io::Result<()> {
         let range = to_usize(range.start)..to_usize(range.end);
-        self.corrupt(path, |contents| contents.fail_reads(range))
+        self.corrupt(path, |contents| contents.mark_unreadable(range))
     }
 
     /// Truncates a file on the medium to `size_bytes`.

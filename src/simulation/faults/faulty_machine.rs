@@ -82,7 +82,7 @@ pub struct MistakePlan {
     /// The only node on which the bug shows, or `None` if it shows on all nodes.
     pub only_node: Option<NetworkSlot>,
     /// The amount of padding that is added to the encoded state, in KiB.
-    pub ballast_kib: u16,
+    pub padding_kib: u16,
 }
 
 impl MistakePlan {
@@ -108,12 +108,12 @@ impl MistakePlan {
 
     /// Returns whether `mistake` takes effect on the node that is running now, in a machine that has counted `commands`
     /// commands.
-    fn shows(&self, mistake: Mistake, commands: u64) -> bool {
+    fn is_active(&self, mistake: Mistake, commands: u64) -> bool {
         commands >= COMMANDS_BEFORE_MISTAKE && self.is_at(mistake, CURRENT_NODE.get())
     }
 
-    fn panic_at(&self, mistake: Mistake, commands: u64) {
-        if self.shows(mistake, commands) {
+    fn panic_if_active(&self, mistake: Mistake, commands: u64) {
+        if self.is_active(mistake, commands) {
             resume_unwind(Box::new(format!("{mistake:?} {PLANNED_PANIC}")));
         }
     }
@@ -126,7 +126,7 @@ impl Encode for MistakePlan {
             .position(|it| Some(*it) == self.mistake)
             .unwrap_or(Mistake::ALL.len());
         let slot = self.only_node.unwrap_or(usize::from(EVERYWHERE));
-        let [low, high] = self.ballast_kib.to_le_bytes();
+        let [low, high] = self.padding_kib.to_le_bytes();
         let small = |number: usize| u8::try_from(number).expect("nodes and mistakes are few");
         out.extend_from_slice(&[small(mistake), small(slot), low, high]);
     }
@@ -140,7 +140,7 @@ impl Decode<'_> for MistakePlan {
         Ok(Self {
             mistake: Mistake::ALL.get(usize::from(mistake)).copied(),
             only_node: (slot != EVERYWHERE).then_some(usize::from(slot)),
-            ballast_kib: u16::from_le_bytes([low, high]),
+            padding_kib: u16::from_le_bytes([low, high]),
         })
     }
 }
@@ -166,7 +166,7 @@ impl Machine for FaultyMachine {
     type Event = Never;
 
     fn new(mistake_plan: MistakePlan) -> Self {
-        mistake_plan.panic_at(Mistake::New, COMMANDS_BEFORE_MISTAKE);
+        mistake_plan.panic_if_active(Mistake::New, COMMANDS_BEFORE_MISTAKE);
         Self {
             mistake_plan,
             total: 0,
@@ -189,7 +189,8 @@ impl Apply<Append<'_>> for FaultyMachine {
     const OUTPUT_BYTES_MAX: usize = size_of::<Appended>();
 
     fn apply(&mut self, commit: Commit<Append<'_>>, _: &mut Context<Self>) -> Appended {
-        self.mistake_plan.panic_at(Mistake::Apply, self.total);
+        self.mistake_plan
+            .panic_if_active(Mistake::Apply, self.total);
         self.total += 1;
         let session = commit.session.map(SessionId::number);
         let tally = session.and_then(|session| self.sessions.get_mut(&session));
@@ -198,7 +199,7 @@ impl Apply<Append<'_>> for FaultyMachine {
             *hash = next_hash(*hash, commit.command.payload);
             (*count, *hash)
         });
-        let error = u64::from(self.mistake_plan.shows(Mistake::Differs, self.total));
+        let error = u64::from(self.mistake_plan.is_active(Mistake::Differs, self.total));
         Appended {
             count: count.into(),
             hash: hash.into(),
@@ -211,7 +212,8 @@ impl Answer<Mine> for FaultyMachine {
     type Output<'a> = Tally;
 
     fn answer(&self, _: Mine, view: &View) -> Tally {
-        self.mistake_plan.panic_at(Mistake::Answer, self.total);
+        self.mistake_plan
+            .panic_if_active(Mistake::Answer, self.total);
         let session = view.session.map(SessionId::number);
         let tally = session.and_then(|session| self.sessions.get(&session));
         let (count, hash) = tally.copied().unwrap_or_default();
@@ -226,7 +228,8 @@ impl Answer<Total> for FaultyMachine {
     type Output<'a> = GrandTotal;
 
     fn answer(&self, _: Total, _: &View) -> GrandTotal {
-        self.mistake_plan.panic_at(Mistake::Answer, self.total);
+        self.mistake_plan
+            .panic_if_active(Mistake::Answer, self.total);
         GrandTotal {
             total: self.total.into(),
         }
@@ -243,7 +246,8 @@ pub struct FrozenFaultyMachine {
 
 impl Encode for FrozenFaultyMachine {
     fn encode(&self, out: &mut Vec<u8>) {
-        self.mistake_plan.panic_at(Mistake::Encode, self.total);
+        self.mistake_plan
+            .panic_if_active(Mistake::Encode, self.total);
         self.mistake_plan.encode(out);
         let mut put = |number: u64| out.extend_from_slice(&number.to_le_bytes());
         put(self.total);
@@ -251,14 +255,14 @@ impl Encode for FrozenFaultyMachine {
         for (session, (count, hash)) in &self.sessions {
             [*session, *count, *hash].into_iter().for_each(&mut put);
         }
-        let error = usize::from(self.mistake_plan.shows(Mistake::Unreadable, self.total));
-        out.resize(out.len() + self.ballast_bytes() + error, 7);
+        let error = usize::from(self.mistake_plan.is_active(Mistake::Unreadable, self.total));
+        out.resize(out.len() + self.padding_bytes() + error, 7);
     }
 }
 
 impl FrozenFaultyMachine {
-    fn ballast_bytes(&self) -> usize {
-        usize::from(self.mistake_plan.ballast_kib) << 10
+    fn padding_bytes(&self) -> usize {
+        usize::from(self.mistake_plan.padding_kib) << 10
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
@@ -277,7 +281,7 @@ impl FrozenFaultyMachine {
             let (session, count, hash) = (take()?, take()?, take()?);
             frozen.sessions.insert(session, (count, hash));
         }
-        (rest.len() == frozen.ballast_bytes()).then_some(frozen)
+        (rest.len() == frozen.padding_bytes()).then_some(frozen)
     }
 }
 
@@ -291,7 +295,8 @@ impl Residual for FaultyMachine {
     type Frozen = FrozenFaultyMachine;
 
     fn freeze(&self) -> FrozenFaultyMachine {
-        self.mistake_plan.panic_at(Mistake::Freeze, self.total);
+        self.mistake_plan
+            .panic_if_active(Mistake::Freeze, self.total);
         FrozenFaultyMachine {
             mistake_plan: self.mistake_plan,
             total: self.total,
@@ -300,7 +305,7 @@ impl Residual for FaultyMachine {
     }
 
     fn restore(mistake_plan: MistakePlan, frozen: FrozenFaultyMachine) -> Self {
-        mistake_plan.panic_at(Mistake::Restore, frozen.total);
+        mistake_plan.panic_if_active(Mistake::Restore, frozen.total);
         Self {
             mistake_plan,
             total: frozen.total,
@@ -321,7 +326,7 @@ mod tests {
             let mistake_plan = MistakePlan {
                 mistake,
                 only_node: slot,
-                ballast_kib: 5_000,
+                padding_kib: 5_000,
             };
             let mut bytes = Vec::new();
             mistake_plan.encode(&mut bytes);
@@ -337,7 +342,7 @@ mod tests {
                 mistake_plan: MistakePlan {
                     mistake,
                     only_node: None,
-                    ballast_kib: 3,
+                    padding_kib: 3,
                 },
                 total: COMMANDS_BEFORE_MISTAKE,
                 sessions: BTreeMap::from([(4, (5, 6))]),

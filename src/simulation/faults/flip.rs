@@ -14,5 +14,5 @@ pub struct PlannedFlip {
     /// The offset of the range in the file, in bytes.
     pub offset: usize,
     /// The bytes of the range when the flip was planned. The flip is skipped if they have changed since.
-    pub line: Vec<u8>,
+    pub expected_bytes: Vec<u8>,
 }

@@ -61,7 +61,7 @@ pub struct ProcessExit {
     /// Whether an injected disk fault can explain the exit.
     pub is_excused: bool,
     /// Whether the node has left its cluster, or has learnt that it is no longer a member.
-    pub is_gone: bool,
+    pub has_left_cluster: bool,
 }
 
 /// A simulated node. The value persists across the crashes and restarts of the node's process.
@@ -216,7 +216,7 @@ impl Node {
     /// date. Call this before the first start.
     pub(crate) fn use_principals(&mut self) {
         let mut principal = Principal::new("client".to_owned(), margay_types::PrincipalId::new(1));
-        principal.is_unlimited = true;
+        principal.skips_role_checks = true;
         (self.principal, self.clock.1) = (Some(principal), true);
     }
 
@@ -228,10 +228,7 @@ impl Node {
         );
         self.start_count += 1;
         self.is_fresh = true;
-        self.outboxes = self
-            .shards_by_number()
-            .map(|_| VirtualOutbox::default())
-            .collect();
+        self.outboxes = self.shard_ids().map(|_| VirtualOutbox::default()).collect();
         self.mailboxes.clear();
         self.next_tick_ns = now_ns + TICK_NS;
         self.disk
@@ -301,7 +298,7 @@ impl Node {
     }
 
     /// Returns the numbers of the node's shards, whether or not the process is running.
-    pub fn shards_by_number(&self) -> impl Iterator<Item = ShardId> + use<> {
+    pub fn shard_ids(&self) -> impl Iterator<Item = ShardId> + use<> {
         (0..self.shard_count).map(ShardId::new)
     }
 
@@ -406,7 +403,7 @@ impl Node {
             let shard = &mut core.shard;
             let work = self.work.entry(number).or_default();
             let before = *work;
-            let is_woken = is_tick || shard.has_more() || !core.inputs.is_empty();
+            let is_woken = is_tick || shard.has_pending_work() || !core.inputs.is_empty();
             shard.begin_turn();
             for completion in completions.extract_if(.., |it| it.shard == number) {
                 work.on_written(&completion.result);
@@ -433,7 +430,7 @@ impl Node {
             }
             // If a machine has paused in the middle of an entry, it continues only at the next tick or input, so that
             // faults can occur during the pause.
-            has_more |= shard.has_more() && !shard.replicas().any(|it| it.host.is_paused());
+            has_more |= shard.has_pending_work() && !shard.replicas().any(|it| it.host.is_paused());
             failed = failed.or_else(|| shard.take_failure());
             let mut outgoing = self.outboxes[usize::from(number.number())].take();
             for (to, message) in outgoing.siblings.drain(..) {
@@ -446,10 +443,10 @@ impl Node {
             return Err(self.process_exit("the power went off".to_owned()));
         }
         if let Some(failure) = failed {
-            let is_gone = matches!(failure, ShardError::Left | ShardError::Gone(_));
+            let has_left_cluster = matches!(failure, ShardError::Left | ShardError::Gone(_));
             let process_exit = self.process_exit(format!("the shard stops: {failure}"));
             return Err(ProcessExit {
-                is_gone,
+                has_left_cluster,
                 ..process_exit
             });
         }
@@ -461,7 +458,7 @@ impl Node {
         ProcessExit {
             reason,
             is_excused,
-            is_gone: false,
+            has_left_cluster: false,
         }
     }
 
@@ -475,7 +472,7 @@ impl Node {
         let restored =
             result.map_err(|error| self.process_exit(format!("cannot boot: {error}")))?;
         let mut cores = Vec::new();
-        for (number, restored) in self.shards_by_number().zip(restored) {
+        for (number, restored) in self.shard_ids().zip(restored) {
             if let Some(damaged) = restored.found.damaged.first()
                 && !self.is_flipped
             {

@@ -78,7 +78,7 @@ impl OptionalKeyspaces {
         let is_large = options.trials.has(Trial::LargeState);
         let state_kib = between(&mut random, 1, 6) << 10;
         let idle = MistakePlan {
-            ballast_kib: u16::try_from(state_kib).unwrap_or(0) * u16::from(is_large),
+            padding_kib: u16::try_from(state_kib).unwrap_or(0) * u16::from(is_large),
             ..MistakePlan::default()
         };
         let has_idle = random.chance(1, 3);
@@ -100,7 +100,7 @@ impl OptionalKeyspaces {
         self.mistaken.is_some()
             || self
                 .idle
-                .is_some_and(|mistake_plan| mistake_plan.ballast_kib > 0)
+                .is_some_and(|mistake_plan| mistake_plan.padding_kib > 0)
     }
 
     /// Returns whether the run has machines that retain log entries. Such a run uses small segments, so that the log
@@ -148,7 +148,7 @@ fn draw_mistaken(
     let mistake_plan = MistakePlan {
         mistake: Some(mistake),
         only_node: (is_of_one || random.chance(1, 2)).then_some(slot),
-        ballast_kib: 0,
+        padding_kib: 0,
     };
     (node_count > 1 || !is_of_one).then_some(mistake_plan)
 }

@@ -29,7 +29,7 @@ pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &
     if founder_count == nodes.len() {
         return;
     }
-    operator.ask_all_of(nodes.len());
+    operator.set_node_count(nodes.len());
     operator.do_nodes_change = true;
     let mut random = Random::new(options.seed ^ 0x6E6F_6465);
     let mut steps = Vec::new();
@@ -52,7 +52,7 @@ pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &
     steps.push(Step::Change(NodeChange::Leave(leaving.incarnation)));
     steps.push(Step::Await(leaving.incarnation, NodeState::Leaving));
     // A removal needs at least three founders. A group with only one replica would be lost with its node.
-    let (slot, removed) = draw(&mut random, nodes);
+    let (slot, removed) = draw_node(&mut random, nodes);
     if founder_count >= 3 && removed.incarnation != leaving.incarnation {
         steps.push(Step::Remove(slot, removed.incarnation));
     }
@@ -74,7 +74,7 @@ fn new_addresses(random: &mut Random, nodes: &[GenesisNode]) -> Vec<Step> {
         NodeAddress::next(&row, format!("node-{slot}:7500"))
     };
     if random.chance(1, 2) {
-        let one = vec![next(draw(random, nodes))];
+        let one = vec![next(draw_node(random, nodes))];
         return vec![Step::Change(NodeChange::Move(one))];
     }
     let all: Vec<NodeAddress> = nodes.iter().enumerate().map(next).collect();
@@ -83,7 +83,7 @@ fn new_addresses(random: &mut Random, nodes: &[GenesisNode]) -> Vec<Step> {
     (0..nodes.len()).map(notify).chain([commit]).collect()
 }
 
-fn draw<'a>(random: &mut Random, nodes: &'a [GenesisNode]) -> (NetworkSlot, &'a GenesisNode) {
+fn draw_node<'a>(random: &mut Random, nodes: &'a [GenesisNode]) -> (NetworkSlot, &'a GenesisNode) {
     let slot = usize::try_from(random.below(nodes.len() as u64)).expect("few nodes");
     (slot, &nodes[slot])
 }

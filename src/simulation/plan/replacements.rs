@@ -11,7 +11,7 @@ use margay_wire::admin::{Intent, ReplicaReplace};
 
 /// Only groups with an id below this number are chosen. Every run has these groups, because it has group 0 (the
 /// metadata group) and creates two keyspaces at the beginning.
-const GROUPS: u32 = 3;
+const GROUP_ID_END: u32 = 3;
 
 /// Plans up to four replacements, if the run has `Trial::Replacing` and at least three nodes. In a cluster of one node,
 /// no other member could send the state to a new replica.
@@ -23,7 +23,7 @@ pub(crate) fn plan_replacements(operator: &mut Operator, options: &RunOptions, n
     for _ in 0..=random.below(4) {
         let node = random.below(node_count as u64) + 1;
         let replace = ReplicaReplace {
-            group: GroupId::new(random.between(0, GROUPS)),
+            group: GroupId::new(random.between(0, GROUP_ID_END)),
             node: NodeId::new(u16::try_from(node).expect("few nodes")),
             replica: None,
             intent: Intent::Begin,

@@ -53,7 +53,7 @@ const GROUPS_MAX: u64 = 4;
 struct Backup<'a> {
     terminal: Terminal<'a>,
     /// The random id that identifies this attempt to the leaders.
-    run: u64,
+    backup_id: u64,
     /// For each group in the backup, the node that believed itself to be the leader at the start.
     leaders: BTreeMap<GroupId, NetworkSlot>,
 }
@@ -72,11 +72,11 @@ pub(crate) fn run_with_backups(
         let mut claims = 0;
         while terminal.now_ns() < end_ns {
             let backup = Backup::draw(terminal, &mut random);
-            if let Some(pins) = backup.take(&mut random).await {
+            if let Some(pins) = backup.hold_and_release(&mut random).await {
                 terminal.note(&format!("a backup is of one moment: {pins:?}"));
                 moments.borrow().check_pins(&pins)?;
                 claims += u64::from(pins.len() > 1);
-                backup.read(&pins).await?;
+                backup.check_pinned_states(&pins).await?;
             }
             if !random.chance(1, 8) {
                 backup.drop_pins().await;
@@ -112,19 +112,22 @@ impl<'a> Backup<'a> {
         let leaders = (0..GROUPS_MAX).filter_map(|_| draw()).collect();
         Self {
             terminal,
-            run: random.next_number(),
+            backup_id: random.next_number(),
             leaders,
         }
     }
 
     /// Prepares, holds and releases all groups. Returns the index of each pinned checkpoint if all holds were unbroken.
-    async fn take(&self, random: &mut Random) -> Option<BTreeMap<GroupId, Index>> {
+    async fn hold_and_release(&self, random: &mut Random) -> Option<BTreeMap<GroupId, Index>> {
         for group in self.leaders.keys() {
-            (self.finish(*group, HoldAction::Prepare).await? == HoldStage::Ready).then_some(())?;
+            (self.ask_until_settled(*group, HoldAction::Prepare).await? == HoldStage::Ready)
+                .then_some(())?;
         }
         let mut pins = BTreeMap::new();
         for group in self.leaders.keys() {
-            let HoldStage::Committed(index) = self.finish(*group, HoldAction::Hold).await? else {
+            let HoldStage::Committed(index) =
+                self.ask_until_settled(*group, HoldAction::Hold).await?
+            else {
                 return None;
             };
             pins.insert(*group, index);
@@ -133,7 +136,7 @@ impl<'a> Backup<'a> {
             }
         }
         for group in self.leaders.keys() {
-            (self.finish(*group, HoldAction::Release).await? == HoldStage::Unbroken)
+            (self.ask_until_settled(*group, HoldAction::Release).await? == HoldStage::Unbroken)
                 .then_some(())?;
         }
         Some(pins).filter(|it| !it.is_empty())
@@ -141,9 +144,11 @@ impl<'a> Backup<'a> {
 
     /// Checks each pinned checkpoint that can still be read. Its index must be the index at which the group was held,
     /// and the bytes that arrive must have the size and hash that the node reported.
-    async fn read(&self, pins: &BTreeMap<GroupId, Index>) -> Result<(), String> {
+    async fn check_pinned_states(&self, pins: &BTreeMap<GroupId, Index>) -> Result<(), String> {
         for (group, index) in pins {
-            let Some(HoldStage::Pinned(state)) = self.finish(*group, HoldAction::Look).await else {
+            let Some(HoldStage::Pinned(state)) =
+                self.ask_until_settled(*group, HoldAction::Look).await
+            else {
                 continue;
             };
             let arrived = self.read_state(*group, state.chunks).await;
@@ -161,7 +166,7 @@ impl<'a> Backup<'a> {
     async fn read_state(&self, group: GroupId, chunks: u32) -> Option<(u64, u128)> {
         let (leader, mut bytes, mut hash) = ([self.leaders[&group]], 0, Xxh3::new());
         for number in 0..chunks {
-            let step = BackupStep::new(group, self.run, BackupAction::Chunk(number));
+            let step = BackupStep::new(group, self.backup_id, BackupAction::Chunk(number));
             let Ok(BackupAnswer::Piece(piece)) = self.terminal.ask(&leader, &step).await else {
                 return None;
             };
@@ -179,7 +184,7 @@ impl<'a> Backup<'a> {
 
     /// Repeats a step while the leader reports that it is busy or has not finished. Returns the final stage, or `None`
     /// if a request fails or `REPEATS_MAX` is reached.
-    async fn finish(&self, group: GroupId, action: HoldAction) -> Option<HoldStage> {
+    async fn ask_until_settled(&self, group: GroupId, action: HoldAction) -> Option<HoldStage> {
         for _ in 0..REPEATS_MAX {
             let stage = self.ask(group, action).await?;
             if !matches!(
@@ -199,7 +204,7 @@ impl<'a> Backup<'a> {
     async fn ask(&self, group: GroupId, action: HoldAction) -> Option<HoldStage> {
         let (leader, step) = (
             [self.leaders[&group]],
-            HoldStep::new(self.run, action, vec![group]),
+            HoldStep::new(self.backup_id, action, vec![group]),
         );
         let Ok(HoldAnswer::Stages(mut stages)) = self.terminal.ask(&leader, &step).await else {
             return None;

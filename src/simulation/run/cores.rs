@@ -2,8 +2,8 @@
 //! has three nodes and no faults.
 //!
 //! Every shard gets the same load: `GROUPS_PER_SHARD` groups, each with one session that submits a command every
-//! `PAUSE_NS`. A single client owns all sessions. Time advances in steps of `STEP_NS`, and each message and each disk
-//! write takes one step.
+//! `COMMAND_INTERVAL_NS`. A single client owns all sessions. Time advances in steps of `STEP_NS`, and each message and
+//! each disk write takes one step.
 
 use crate::disk::options::DiskOptions;
 use crate::node::node::{Node, small_log_options};
@@ -24,12 +24,12 @@ const MS: u64 = 1_000_000;
 const STEP_NS: u64 = MS;
 const NODES: usize = 3;
 const GROUPS_PER_SHARD: u32 = 6;
-const PAUSE_NS: u64 = 10 * MS;
+const COMMAND_INTERVAL_NS: u64 = 10 * MS;
 /// The number of commands that each session submits during the measurement. Together they take a whole number of
 /// heartbeat intervals.
 const ROUNDS: usize = 120;
 /// The time that new groups are given to elect their leaders.
-const CALM_NS: u64 = 1_000 * MS;
+const ELECTION_WAIT_NS: u64 = 1_000 * MS;
 /// How long the cluster may take to form, or to answer the commands.
 const TIMEOUT_NS: u64 = 20_000 * MS;
 
@@ -141,12 +141,12 @@ pub fn measure(
         let forming =
             |world: &World| Some(format!("{:?}", world.operator.unfinished_jobs().first()?));
         terminal.wait_for(TIMEOUT_NS, forming).await?;
-        terminal.pause(CALM_NS).await;
+        terminal.pause(ELECTION_WAIT_NS).await;
         let client = client.with_steady_sessions(&world.borrow().offered, names_shards);
         world.borrow_mut().clients.push(client);
         // Warm up, so that the client has found all leaders before the measurement.
-        load(terminal, ROUNDS / 10).await?;
-        count(terminal).await
+        run_load(terminal, ROUNDS / 10).await?;
+        count_work(terminal).await
     };
     run_script(&world, script, |world| {
         world.now_ns += STEP_NS;
@@ -155,13 +155,13 @@ pub fn measure(
 }
 
 /// Submits `rounds` commands in each session, and waits for their answers.
-async fn load(terminal: Terminal<'_>, rounds: usize) -> Result<(), String> {
+async fn run_load(terminal: Terminal<'_>, rounds: usize) -> Result<(), String> {
     for _ in 0..rounds {
         {
             let world = &mut *terminal.world.borrow_mut();
             world.clients[0].submit_last(world.now_ns, usize::MAX, &world.history);
         }
-        terminal.pause(PAUSE_NS).await;
+        terminal.pause(COMMAND_INTERVAL_NS).await;
     }
     let system = |world: &World| Some(world.replica(0, GroupId::SYSTEM)?.replica.commit_index());
     let system = system(&terminal.world.borrow());
@@ -170,15 +170,15 @@ async fn load(terminal: Terminal<'_>, rounds: usize) -> Result<(), String> {
     terminal.wait_for(TIMEOUT_NS, left).await
 }
 
-async fn count(terminal: Terminal<'_>) -> Result<WorkCounts, String> {
-    let forwarded_before = forwarded(terminal).await?;
+async fn count_work(terminal: Terminal<'_>) -> Result<WorkCounts, String> {
+    let forwarded_before = fetch_forwarded(terminal).await?;
     for node in &mut terminal.world.borrow_mut().nodes {
         node.work.clear();
     }
     let done_before = terminal.world.borrow().history.done_count;
-    load(terminal, ROUNDS).await?;
+    run_load(terminal, ROUNDS).await?;
     let commands = terminal.world.borrow().history.done_count - done_before;
-    // Copy the counters first, because the status requests of `forwarded` cause work too.
+    // Copy the counters first, because the status requests of `fetch_forwarded` cause work too.
     let works: Vec<_> = terminal
         .world
         .borrow()
@@ -186,7 +186,7 @@ async fn count(terminal: Terminal<'_>) -> Result<WorkCounts, String> {
         .iter()
         .flat_map(|it| it.work.clone())
         .collect();
-    let forwarded_after = forwarded(terminal).await?;
+    let forwarded_after = fetch_forwarded(terminal).await?;
     let (mut all, mut first) = (Row::default(), Row::default());
     for (at, (shard, work)) in works.into_iter().enumerate() {
         let row = row_of(work, forwarded_after[at] - forwarded_before[at]);
@@ -215,7 +215,7 @@ const fn row_of(it: WorkCounters, forwarded: u64) -> Row {
 }
 
 /// Returns, for each shard of each node, how many requests other shards have forwarded to it.
-async fn forwarded(terminal: Terminal<'_>) -> Result<Vec<u64>, String> {
+async fn fetch_forwarded(terminal: Terminal<'_>) -> Result<Vec<u64>, String> {
     let request = StatusRequest {
         from_group: GroupId::SYSTEM,
         groups_max: 1,

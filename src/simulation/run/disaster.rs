@@ -11,8 +11,8 @@
 //!     ──> the lost nodes may return ──> one operator chooses between forks ──> the groups must serve
 //! ```
 //!
-//! The usual checkers assume that each group has a single log. After the loss, `checkers::histories` therefore checks
-//! the logs instead. The existing clients then only generate load, and their answers are not checked.
+//! The usual checkers assume that each group has a single log. After the loss, `checkers::recovery_checker` therefore
+//! checks the logs instead. The existing clients then only generate load, and their answers are not checked.
 //!
 //! Group 0 is the metadata group, which records the cluster's nodes and keyspaces.
 
@@ -23,7 +23,7 @@ use crate::node::node::Phase;
 use crate::plan::options::RunOptions;
 use crate::run::recovery_operator::{RecoveryOperator, slot_of};
 use crate::run::setup::{draw_workload, make_clients};
-use crate::run::terminal::{Terminal, both, run_script};
+use crate::run::terminal::{Terminal, join_scripts, run_script};
 use crate::users::history::History;
 use crate::users::job::Job;
 use crate::users::operator::Operator;
@@ -39,12 +39,12 @@ const TIMEOUT_NS: u64 = 20_000 * MS;
 /// The nodes are not lost until the clients have completed this many commands.
 const COMMANDS_MIN: u64 = 10;
 /// How many times an operator runs `margay recover` in each of the two rounds with faults.
-const UNLUCKY_RUNS: u32 = 3;
+const FAULTY_RUNS: u32 = 3;
 /// The maximum number of attempts to recover after the faults have ended. The first attempts may still fail from the
 /// effects of the last faults.
 const CALM_RUNS_MAX: u32 = 10;
 /// Part of the error with which `margay recover` refuses a group that has only new replicas, which never caught up.
-const UNFILLED: &str = "no node that answers has a filled replica";
+const NO_FILLED_REPLICA: &str = "no node that answers has a filled replica";
 
 /// Says whether the surviving nodes can reach each other during the recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +110,7 @@ pub(crate) fn recover(world: World, options: &RunOptions) -> Result<World, Strin
     })?;
     let world = world.into_inner();
     world
-        .histories
+        .recovery_checker
         .iter()
         .try_for_each(|it| it.check_at_end())?;
     Ok(world)
@@ -143,17 +143,19 @@ impl<'a> Disaster<'a> {
         // Few attempts get far under heavy faults, so the random faults end after the first round. In the second round,
         // the operators only suffer their own faults: killed commands and power cuts.
         for _ in 0..2 {
-            both(try_often(&mut one), try_often(&mut other)).await;
+            join_scripts(try_recoveries(&mut one), try_recoveries(&mut other)).await;
             self.terminal.world.borrow_mut().heal();
             self.stop(&self.lost);
         }
         for (operator, had_log) in [&mut one, &mut other].into_iter().zip(had_system_log) {
             (operator.keep, operator.suffers_faults) = (None, false);
-            let outcome = finish(operator).await;
+            let outcome = recover_until_done(operator).await;
             // A survivor's replica of group 0 may have been in the middle of a replacement when the nodes were lost.
             // There is then no log to recover from, and the refusal is correct.
-            let is_refused = outcome.as_ref().is_err_and(|why| why.contains(UNFILLED));
-            if is_refused && !had_log && !self.has_system_log(&operator.reached) {
+            let is_refused = outcome
+                .as_ref()
+                .is_err_and(|why| why.contains(NO_FILLED_REPLICA));
+            if is_refused && !had_log && !self.has_system_log(&operator.reachable) {
                 return Ok(());
             }
             outcome?;
@@ -163,10 +165,10 @@ impl<'a> Disaster<'a> {
         self.terminal.pause(1_500 * MS).await;
         if self.links == SurvivorLinks::Apart {
             // Each side has declared the other side's nodes lost, so one side is stopped.
-            self.stop(&other.reached);
+            self.stop(&other.reachable);
         } else {
-            (one.reached, one.takes_all) = (self.survivors.clone(), true);
-            finish(&mut one).await?;
+            (one.reachable, one.recovers_all) = (self.survivors.clone(), true);
+            recover_until_done(&mut one).await?;
         }
         if self.random.chance(1, 2) {
             self.bring_lost_back().await?;
@@ -208,9 +210,9 @@ impl<'a> Disaster<'a> {
             .note(&format!("nodes {lost:?} are lost; {links:?}"));
         self.stop(lost);
         let world = &mut *self.terminal.world.borrow_mut();
-        (world.has_gone_back, world.history.may_be_undone) = (true, true);
+        (world.may_logs_fork, world.history.may_be_undone) = (true, true);
         world.operator = Operator::new(world.operator.slot(), 0, Vec::new());
-        if let Some(histories) = &mut world.histories {
+        if let Some(histories) = &mut world.recovery_checker {
             histories.on_lost(lost.iter().copied().collect());
         }
         let incarnations = lost.iter().map(|slot| world.nodes[*slot].incarnation);
@@ -248,13 +250,13 @@ impl<'a> Disaster<'a> {
     }
 
     fn make_operator(&mut self, number: usize, suffers_faults: bool) -> RecoveryOperator<'a> {
-        let reached = self.side(number).to_vec();
-        let keep = *self.random.pick(&reached);
+        let reachable = self.side(number).to_vec();
+        let keep = *self.random.pick(&reachable);
         RecoveryOperator {
             terminal: Terminal::new(self.terminal.world, number),
             random: Random::new(self.random.next_number()),
-            reached,
-            takes_all: self.links != SurvivorLinks::ApartButSystem,
+            reachable,
+            recovers_all: self.links != SurvivorLinks::ApartButSystem,
             keep: self.random.chance(1, 2).then_some(keep),
             suffers_faults,
         }
@@ -320,7 +322,7 @@ impl<'a> Disaster<'a> {
             offered
                 .retain(|(group, kind)| groups.contains(group) && *kind != MachineKind::Publisher);
             world.offered = offered;
-            world.operator.ask_all_of(world.nodes.len());
+            world.operator.set_node_count(world.nodes.len());
             world.operator.add(0, Job::Keyspace(create));
         })
         .await?;
@@ -357,9 +359,9 @@ impl<'a> Disaster<'a> {
     }
 }
 
-/// Runs `margay recover` `UNLUCKY_RUNS` times, and ignores the results.
-async fn try_often(operator: &mut RecoveryOperator<'_>) {
-    for _ in 0..UNLUCKY_RUNS {
+/// Runs `margay recover` `FAULTY_RUNS` times, and ignores the results.
+async fn try_recoveries(operator: &mut RecoveryOperator<'_>) {
+    for _ in 0..FAULTY_RUNS {
         let pause_ns = operator.random.below(600 * MS);
         operator.terminal.pause(pause_ns).await;
         let outcome = operator.apply().await;
@@ -368,7 +370,7 @@ async fn try_often(operator: &mut RecoveryOperator<'_>) {
 }
 
 /// Repeats `margay recover` until it succeeds, at most `CALM_RUNS_MAX` times.
-async fn finish(operator: &mut RecoveryOperator<'_>) -> Result<(), String> {
+async fn recover_until_done(operator: &mut RecoveryOperator<'_>) -> Result<(), String> {
     let mut outcome = Ok(());
     for _ in 0..CALM_RUNS_MAX {
         operator.terminal.pause(500 * MS).await;
@@ -401,7 +403,7 @@ async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<Gro
                     operator.drop_replica(run, group, it).await?;
                 }
             }
-            if !is_converged(&replicas, &operator.reached) {
+            if !is_converged(&replicas, &operator.reachable) {
                 lack = Some(format!("group {group} does not heal: {replicas:?}"));
             }
         }

@@ -60,7 +60,7 @@ impl World {
         self.run_for(MEMORY_FLUSH_NS)?;
         if !self.are_all_healthy()
             || !self.have_all_reached(&commits)
-            || !self.have_all_three_voters()
+            || !self.all_have_three_voters()
         {
             return Ok(0);
         }
@@ -100,7 +100,7 @@ impl World {
 
     /// Returns whether every group has at least three voters. A cluster that was founded with one or two nodes may have
     /// groups in which no other member remembers what a replica forgets.
-    pub(super) fn have_all_three_voters(&self) -> bool {
+    pub(super) fn all_have_three_voters(&self) -> bool {
         let mut replicas = self.nodes.iter().flat_map(Node::replicas);
         replicas.all(|view| view.replica.configuration().voters.len() >= 3)
     }
@@ -112,8 +112,8 @@ impl World {
         replicas.all(|view| Some(&view.replica.commit_index()) >= commits.get(&view.group))
     }
 
-    /// Lets the operator replace the replicas that the node reports as lost, until `has_asked_all` holds. `had` lists
-    /// the node's replicas before the rollback. Returns `false` on a timeout.
+    /// Lets the operator replace the replicas that the node reports as lost, until `has_checked_rollback` holds. `had`
+    /// lists the node's replicas before the rollback. Returns `false` on a timeout.
     fn replace_lost_replicas(
         &mut self,
         slot: NetworkSlot,
@@ -125,7 +125,7 @@ impl World {
             if !self.operator.is_idle() {
                 continue;
             }
-            if self.has_asked_all(slot, had) {
+            if self.has_checked_rollback(slot, had) {
                 return Ok(true);
             }
             if let Some((_, node)) = self.nodes[slot].membership() {
@@ -149,7 +149,11 @@ impl World {
 
     /// Returns whether the node again has the replicas in `had` or their replacements, and each of its replicas knows
     /// whether it has forgotten something.
-    fn has_asked_all(&self, slot: NetworkSlot, had: &BTreeMap<GroupId, ReplicaNumber>) -> bool {
+    fn has_checked_rollback(
+        &self,
+        slot: NetworkSlot,
+        had: &BTreeMap<GroupId, ReplicaNumber>,
+    ) -> bool {
         let node = &self.nodes[slot];
         let mut replicas = node.replicas().map(|view| view.replica);
         let is_back = |(group, number): (&GroupId, &ReplicaNumber)| {

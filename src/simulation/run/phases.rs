@@ -30,13 +30,13 @@ pub struct Report {
     /// How many sessions expired or failed to open. Sessions that their client closed do not count.
     pub lost_sessions: u64,
     /// Counters of reads at followers, of read tokens, and of suspended sessions.
-    pub readings: ReadCounters,
+    pub read_counters: ReadCounters,
     /// How many entries were committed.
     pub entries: u64,
     /// How many of the committed entries are checkpoint entries.
     pub checkpoints: u64,
     /// How many times a replica received the state of another replica. Only the replicas that exist at the end count.
-    pub refills: u64,
+    pub state_transfers: u64,
     /// How many of the committed entries are commands that a state machine may keep as part of its state.
     pub keeping_entries: u64,
     /// How many bytes of kept entries were copied in order to free log segments. Only the processes that run at the end
@@ -48,7 +48,7 @@ pub struct Report {
     /// How many bits flipped in the network.
     pub flipped_bits: u64,
     /// How many backups of several groups claimed, correctly, to show all their groups at a single point in time.
-    pub moments: u64,
+    pub consistent_backups: u64,
     /// How many replicas dropped their state for lack of memory.
     pub unloads: u64,
     /// How many times a replica rebuilt its state in order to defragment its memory.
@@ -56,7 +56,7 @@ pub struct Report {
     /// How many changes of a state machine's options the operator saw take effect.
     pub alterations: u64,
     /// How many times the simulator made a follower replace an entry with an entry of a lower term.
-    pub falls: u64,
+    pub term_decreases: u64,
     /// How many times a group was recovered by force.
     pub recoveries: u64,
     /// How many pairs of log histories have forked, through separate forced recoveries of the same group.
@@ -84,10 +84,11 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     if options.trials.has(Trial::DamagedFrames) {
         world.network.flip_bits_below(world.operator.slot());
     }
-    let mut moments = 0;
+    let mut consistent_backups = 0;
     match options.trials.has(Trial::Holds) {
         true => {
-            (world, moments) = backups::run_with_backups(world, options.seed, options.faulty_ns)?
+            (world, consistent_backups) =
+                backups::run_with_backups(world, options.seed, options.faulty_ns)?
         }
         false => world.run_for(options.faulty_ns)?,
     }
@@ -109,11 +110,11 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
         }
         world.check_quiescence()?;
     }
-    Ok(report_of(&world, fences, moments))
+    Ok(report_of(&world, fences, consistent_backups))
 }
 
-fn report_of(world: &World, fences: u64, moments: u64) -> Report {
-    let count = |of: fn(&HistoryChecker) -> u64| world.histories.as_ref().map_or(0, of);
+fn report_of(world: &World, fences: u64, consistent_backups: u64) -> Report {
+    let count = |of: fn(&HistoryChecker) -> u64| world.recovery_checker.as_ref().map_or(0, of);
     let groups = || world.agreement.groups.values();
     let committed = |kind| groups().map(|group| group.count_committed(kind)).sum();
     let shards = world.nodes.iter().flat_map(Node::shards);
@@ -122,7 +123,7 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
         queries: world.history.answered_count,
         events: world.history.event_count,
         lost_sessions: world.history.lost_count,
-        readings: world.history.read_counters,
+        read_counters: world.history.read_counters,
         entries: world
             .agreement
             .groups
@@ -132,7 +133,7 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
         checkpoints: committed(EntryKind::Checkpoint),
         keeping_entries: committed(EntryKind::CommandKeeping),
         copied_bytes: shards.map(Shard::relocated_bytes).sum(),
-        refills: world
+        state_transfers: world
             .nodes
             .iter()
             .flat_map(Node::replicas)
@@ -143,8 +144,8 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
         repacks: world.agreement.repacks,
         unloads: world.agreement.unloaded.len() as u64,
         alterations: world.operator.alter_count,
-        moments,
-        falls: world.fall_count,
+        consistent_backups,
+        term_decreases: world.fall_count,
         recoveries: count(HistoryChecker::recovery_count),
         forks: count(HistoryChecker::fork_count),
         drops: count(HistoryChecker::drop_count),

@@ -23,20 +23,20 @@ const GIVE_BACK_NS: u64 = 15_000 * MS;
 
 /// The maximum number of bytes written per entry. An entry that refreshes or ends a session may need two separate
 /// writes: its own batch, and a later record that confirms the batch as durable.
-const ENTRY_BYTES: u64 = 16 << 10;
+const WRITTEN_PER_ENTRY_BYTES: u64 = 16 << 10;
 /// How many segments each shard may write while idle. This covers preallocating segments, and a small checkpoint.
 const SEGMENTS_WRITTEN: u64 = 4;
 /// How much a large state may add to the writes while idle, in multiples of its size. The state may be written once
 /// more, together with the surrounding entries, into segments that are first filled with zeros.
 const STATES_WRITTEN: u64 = 4;
 /// How many segments each shard may keep, including spare and reserved segments.
-const SEGMENTS_KEPT: u64 = 10;
+const SEGMENTS_STORED: u64 = 10;
 /// How much disk space a large state may take, in multiples of its size. This covers its checkpoint, and the entries
 /// that accumulate until the next checkpoint is due.
-const STATES_KEPT: u64 = 4;
+const STATES_STORED: u64 = 4;
 /// The additional disk space for a large state while its next checkpoint is written, in multiples of its size. The
 /// smallest segments of the simulator fit only one chunk of a checkpoint, so half of each segment stays unused.
-const STATES_UNDER_WAY: u64 = 2;
+const STATES_IN_PROGRESS: u64 = 2;
 /// How many segments a shard with kept entries may use in addition to twice the size of those entries. They cover the
 /// garbage that the log cleaner tolerates, and the reserve for the entries that it copies.
 const SEGMENTS_FOR_KEEPING: u64 = 3;
@@ -79,8 +79,8 @@ impl World {
             let segments_bytes = u64::from(node.shard_count) * node.log_options.segment_bytes;
             let written_bytes = after.written_bytes - before.written_bytes;
             let entries = after.entries - before.entries;
-            let states_bytes = STATES_WRITTEN * self.state_bytes();
-            let allowed_bytes = entries * ENTRY_BYTES
+            let states_bytes = STATES_WRITTEN * self.large_states_bytes();
+            let allowed_bytes = entries * WRITTEN_PER_ENTRY_BYTES
                 + SEGMENTS_WRITTEN * segments_bytes
                 + states_bytes
                 + before.keeping_bytes;
@@ -90,14 +90,16 @@ impl World {
                 ));
             }
             let reserved_bytes = u64::from(node.log_options.reserves_checkpoints)
-                * (STATES_RESERVED * self.state_bytes() + SEGMENTS_RESERVED * segments_bytes);
-            let kept_bytes = SEGMENTS_KEPT * segments_bytes
+                * (STATES_RESERVED * self.large_states_bytes()
+                    + SEGMENTS_RESERVED * segments_bytes);
+            let kept_bytes = SEGMENTS_STORED * segments_bytes
                 + reserved_bytes
-                + STATES_KEPT * self.state_bytes()
+                + STATES_STORED * self.large_states_bytes()
                 + after.keeping_bytes;
             if after.used_bytes > kept_bytes && !self.agreement.may_machine_stop() {
                 // Allow one more segment: a segment that was just freed may exist beside the spare that replaces it.
-                let under_way_bytes = segments_bytes + STATES_UNDER_WAY * self.state_bytes();
+                let under_way_bytes =
+                    segments_bytes + STATES_IN_PROGRESS * self.large_states_bytes();
                 self.check_used_bytes(slot, kept_bytes + under_way_bytes)?;
                 oversized.push((slot, kept_bytes));
             }
@@ -120,10 +122,10 @@ impl World {
     }
 
     /// Returns the total size of the padding in all large states, in bytes.
-    fn state_bytes(&self) -> u64 {
+    fn large_states_bytes(&self) -> u64 {
         let mistake_plans = self.agreement.mistake_plans.values();
         mistake_plans
-            .map(|mistake_plan| u64::from(mistake_plan.ballast_kib) << 10)
+            .map(|mistake_plan| u64::from(mistake_plan.padding_kib) << 10)
             .sum()
     }
 

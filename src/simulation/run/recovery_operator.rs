@@ -31,9 +31,9 @@ pub(crate) struct RecoveryOperator<'a> {
     pub(crate) terminal: Terminal<'a>,
     pub(crate) random: Random,
     /// The nodes that the operator can reach. It declares all other nodes lost.
-    pub(crate) reached: Vec<NetworkSlot>,
+    pub(crate) reachable: Vec<NetworkSlot>,
     /// Whether the operator also recovers group 0, and restarts the groups that have no data left as empty groups.
-    pub(crate) takes_all: bool,
+    pub(crate) recovers_all: bool,
     /// The node whose logs the operator keeps, even if that loses committed entries (`--keep`).
     pub(crate) keep: Option<NetworkSlot>,
     /// Whether the command may be killed, or a node may lose power, at any request that changes something.
@@ -71,7 +71,7 @@ impl RecoveryOperator<'_> {
         let mut chosen = Vec::new();
         for group in groups.iter().copied() {
             let replicas = self.find_filled_replicas(&decisions, group).await?;
-            let is_meant = self.takes_all || group != GroupId::SYSTEM && !replicas.is_empty();
+            let is_meant = self.recovers_all || group != GroupId::SYSTEM && !replicas.is_empty();
             if is_meant && decisions.is_stuck(group, &replicas) {
                 match decisions.decide(group, replicas) {
                     // With `--keep`, the operator recovers only the groups that the named node can continue.
@@ -97,7 +97,7 @@ impl RecoveryOperator<'_> {
             .await?;
         if !decisions.is_stuck(GroupId::SYSTEM, &system) {
             let last = groups.last().copied().unwrap_or_default();
-            self.conclude(&decisions, last).await?;
+            self.update_system_group(&decisions, last).await?;
         }
         for (group, decision) in chosen {
             self.carry_out(&decisions, run, group, decision).await?;
@@ -106,8 +106,8 @@ impl RecoveryOperator<'_> {
     }
 
     /// Returns the surviving replicas of a group. The list is empty if the group is stuck and all its replicas are new,
-    /// so that none has caught up. That rule does not apply to group 0. With `takes_all`, those replicas are dropped,
-    /// as the real command advises, so that the group can be restarted.
+    /// so that none has caught up. That rule does not apply to group 0. With `recovers_all`, those replicas are
+    /// dropped, as the real command advises, so that the group can be restarted.
     async fn find_filled_replicas(
         &mut self,
         decisions: &Decisions,
@@ -119,7 +119,7 @@ impl RecoveryOperator<'_> {
         if !is_stuck || !decisions.are_all_new(group, &replicas) {
             return Ok(replicas);
         }
-        if self.takes_all {
+        if self.recovers_all {
             for replica in &replicas {
                 self.drop_replica(run, group, replica).await?;
             }
@@ -135,7 +135,7 @@ impl RecoveryOperator<'_> {
             from_group: GroupId::SYSTEM,
             groups_max: 1_024,
         };
-        for node in self.reached.chunks(1) {
+        for node in self.reachable.chunks(1) {
             let Ok(info) = self.terminal.ask(node, &NodeInfoRequest).await else {
                 continue;
             };
@@ -145,12 +145,12 @@ impl RecoveryOperator<'_> {
             groups.extend(status.groups.iter().map(|it| it.group));
         }
         let slots = 0..self.terminal.world.borrow().nodes.len();
-        let lost = slots.filter(|it| !self.reached.contains(it)).map(node_at);
+        let lost = slots.filter(|it| !self.reachable.contains(it)).map(node_at);
         let decisions = Decisions::new(answers, lost.collect(), self.keep.map(node_at));
         if decisions.up().next().is_none() {
             return Err("no node answers".to_owned());
         }
-        groups.extend(decisions.mapped());
+        groups.extend(decisions.mapped_groups());
         Ok((decisions, groups))
     }
 
@@ -176,15 +176,19 @@ impl RecoveryOperator<'_> {
 
     async fn obtain_promises(&mut self, decisions: &Decisions) -> Result<Run, String> {
         let mut run = Run::new(decisions.cluster(), Ballot::default());
-        let promised = self.promises(decisions, run).await?;
+        let promised = self.request_promises(decisions, run).await?;
         run.ballot = promised.next(self.random.next_number());
-        match self.promises(decisions, run).await? {
+        match self.request_promises(decisions, run).await? {
             promised if promised > run.ballot => Err(format!("outvoted by {promised}")),
             _ => Ok(run),
         }
     }
 
-    async fn promises(&mut self, decisions: &Decisions, run: Run) -> Result<Ballot, String> {
+    async fn request_promises(
+        &mut self,
+        decisions: &Decisions,
+        run: Run,
+    ) -> Result<Ballot, String> {
         let mut greatest = Ballot::default();
         for node in decisions.up().map(slot_of) {
             greatest = greatest.max(self.send_change(&[node], &RecoveryPromise(run)).await?);
@@ -240,14 +244,18 @@ impl RecoveryOperator<'_> {
 
     /// Tells group 0 what it may have forgotten. It marks the group ids up to `last` as taken, restores the rows of the
     /// node table, and reports which nodes are given up.
-    async fn conclude(&mut self, decisions: &Decisions, last: GroupId) -> Result<(), String> {
+    async fn update_system_group(
+        &mut self,
+        decisions: &Decisions,
+        last: GroupId,
+    ) -> Result<(), String> {
         let up: Vec<NetworkSlot> = decisions.up().map(slot_of).collect();
         let count_on = GroupsCountOn(decisions.cluster(), last);
         self.send_change(&up, &count_on).await?;
         let nothing = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));
         let planned = self.terminal.ask(&up, &nothing).await?;
         let table = planned.map_err(|refusal| format!("{refusal:?}"))?.table;
-        let merge = NodeChangeRequest::Make(decisions.merge(&table));
+        let merge = NodeChangeRequest::Make(decisions.merge_change(&table));
         let merged = self.send_change(&up, &merge).await?;
         merged.map(drop).map_err(|refusal| format!("{refusal:?}"))
     }
@@ -262,7 +270,7 @@ impl RecoveryOperator<'_> {
         let (node, stamp) = (slot_of(replica.remains.node), replica.stamp);
         let line = format!("drops group {group} on node {node}");
         self.terminal.note(&line);
-        if let Some(histories) = &mut self.terminal.world.borrow_mut().histories {
+        if let Some(histories) = &mut self.terminal.world.borrow_mut().recovery_checker {
             histories.on_drop(node, group);
         }
         let group = (group, stamp.unwrap_or_default());

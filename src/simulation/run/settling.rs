@@ -9,7 +9,7 @@
 //!
 //! The *rules* of a group are the cluster version under which it runs. `Rules::FIRST` is the oldest version.
 
-use crate::checkers::kept_entries::absent_entry;
+use crate::checkers::kept_entries::describe_missing_entry;
 use crate::checkers::replay::replay;
 use crate::faults::faulty_machine::Mistake;
 use crate::network::{NetworkSlot, Transport};
@@ -24,8 +24,9 @@ use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
 /// How long the cluster may take to complete all work after the faults were repaired.
-const HEALED_NS: u64 = 60_000 * MS;
-/// How long `finish` waits, after all other work has ended, for a moment in which all replicas are fully caught up.
+const COMPLETION_TIMEOUT_NS: u64 = 60_000 * MS;
+/// How long `run_until_done` waits, after all other work has ended, for a moment in which all replicas are fully caught
+/// up.
 const CONVERGENCE_NS: u64 = 2_000 * MS;
 
 impl World {
@@ -45,17 +46,17 @@ impl World {
         for client in &mut self.clients {
             client.is_finishing = true;
         }
-        self.finish()?;
+        self.run_until_done()?;
         self.require_command_in_each_group()
     }
 
-    /// Runs the world until no work is pending, and fails if that takes longer than `HEALED_NS`.
+    /// Runs the world until no work is pending, and fails if that takes longer than `COMPLETION_TIMEOUT_NS`.
     ///
     /// Open sessions keep producing entries, and followers learn of each commit with a delay. So there may never be a
     /// moment in which all replicas are fully caught up. If no such moment comes within `CONVERGENCE_NS` after all
     /// other work has ended, the replicas only have to apply the entries that were committed by then.
-    fn finish(&mut self) -> Result<(), String> {
-        let end_ns = self.now_ns + HEALED_NS;
+    fn run_until_done(&mut self) -> Result<(), String> {
+        let end_ns = self.now_ns + COMPLETION_TIMEOUT_NS;
         let (mut done_ns, mut due) = (None, BTreeMap::new());
         loop {
             let left = self.unfinished(|group| due.get(&group).copied());
@@ -69,7 +70,7 @@ impl World {
                 let groups = self.agreement.groups.iter();
                 due.extend(groups.map(|(group, observed)| (*group, observed.commit_index())));
             }
-            if self.now_ns + HEALED_NS / 2 >= end_ns {
+            if self.now_ns + COMPLETION_TIMEOUT_NS / 2 >= end_ns {
                 self.give_up_replacing();
             }
             if self.now_ns >= end_ns {
@@ -107,10 +108,10 @@ impl World {
         for offered in &all {
             self.clients[0].open_one(*offered);
         }
-        self.finish()?;
+        self.run_until_done()?;
         let count = all.len();
         self.clients[0].submit_last(self.now_ns, count, &self.history);
-        self.finish()?;
+        self.run_until_done()?;
         match before.into_iter().find(|(group, floor)| {
             self.history.floor(*group) <= *floor && !self.is_given_up(*group)
         }) {
@@ -179,12 +180,12 @@ impl World {
             }
         }
         if self.degraded.is_empty() {
-            left.extend(self.nodes.iter().filter_map(absent_entry));
+            left.extend(self.nodes.iter().filter_map(describe_missing_entry));
         }
-        left.extend(self.events_under_way());
+        left.extend(self.pending_events());
         for client in &self.clients {
             let sessions = client.sessions().iter();
-            left.extend(sessions.filter_map(|it| self.unsettled(client, it)));
+            left.extend(sessions.filter_map(|it| self.session_problem(client, it)));
         }
         let differing = self.agreement.groups.keys();
         left.extend(differing.filter_map(|group| self.unstopped_divergence(*group)));
@@ -198,7 +199,7 @@ impl World {
 
     /// Describes the problem if a session is still suspended, or if it sends its queries to another node than `read_at`
     /// asks for. A client suspends a session when the group has not confirmed the session for too long.
-    fn unsettled(&self, client: &Client, session: &ClientSession) -> Option<String> {
+    fn session_problem(&self, client: &Client, session: &ClientSession) -> Option<String> {
         let (group, id) = (session.group, session.id.filter(|_| session.is_renewed())?);
         if self.is_given_up(group) {
             return None;
@@ -231,7 +232,7 @@ impl World {
 
     /// Describes the open sessions whose application has not received all their events yet, or whose group still has a
     /// timer to fire.
-    fn events_under_way(&self) -> impl Iterator<Item = String> {
+    fn pending_events(&self) -> impl Iterator<Item = String> {
         let sessions = self.clients.iter().flat_map(Client::listeners);
         sessions
             .filter(|it| !self.is_given_up(it.group))
@@ -240,7 +241,11 @@ impl World {
                 let replicas = (0..self.nodes.len()).filter_map(|slot| self.replica(slot, group));
                 let host = replicas.max_by_key(|it| it.host.applied_index())?.host;
                 let (heard, published) = (
-                    self.history.groups.get(&group)?.deliveries.last_of(id),
+                    self.history
+                        .groups
+                        .get(&group)?
+                        .deliveries
+                        .last_event_of(id),
                     host.session(id)?.event_counter,
                 );
                 let due = host.tick_due();

@@ -29,11 +29,11 @@ use std::time::Duration;
 const MS: u64 = 1_000_000;
 
 /// The name of the cluster.
-const NAME: &str = "simulated";
+const CLUSTER_NAME: &str = "simulated";
 /// The mean interval between two bit flips on disks.
-const FLIP_NS: u64 = 1_500 * MS;
+const FLIP_INTERVAL_NS: u64 = 1_500 * MS;
 /// The mean interval of each of the two memory faults, shortage and fragmentation.
-const SHORTAGE_NS: u64 = 1_200 * MS;
+const MEMORY_FAULT_INTERVAL_NS: u64 = 1_200 * MS;
 /// The maximum padding of a command in runs whose log segments must fill up.
 const LARGE_FILLER_BYTES: u64 = 16_000;
 /// The number of busy shards with which `Trial::BusyShards` makes background work compete. These are the other shards
@@ -109,7 +109,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     let mut world = World::new(nodes, network, operator, random, trace);
     (world.clients, world.peer_transport, world.schedule) = (clients, peer_order, schedule);
     (world.trials, world.rules_plan) = (options.trials, rules_plan);
-    world.histories = options
+    world.recovery_checker = options
         .trials
         .has(Trial::Recovery)
         .then(HistoryChecker::default);
@@ -139,13 +139,13 @@ fn draw_schedule(random: &mut Random, options: &RunOptions, node_count: usize) -
     }
     let mut schedule = FaultSchedule::draw(random, node_count);
     if node_count > 2 && options.trials.has(Trial::Flips) {
-        schedule.add(FaultKind::Flip, FLIP_NS);
+        schedule.add(FaultKind::Flip, FLIP_INTERVAL_NS);
     }
     if options.trials.has(Trial::ShortMemory) {
-        schedule.add(FaultKind::ShortMemory, SHORTAGE_NS);
+        schedule.add(FaultKind::ShortMemory, MEMORY_FAULT_INTERVAL_NS);
     }
     if options.trials.has(Trial::Holes) {
-        schedule.add(FaultKind::Holes, SHORTAGE_NS);
+        schedule.add(FaultKind::Holes, MEMORY_FAULT_INTERVAL_NS);
     }
     schedule
 }
@@ -168,7 +168,7 @@ pub(crate) fn genesis_nodes(nodes: &[Node]) -> Vec<GenesisNode> {
 }
 
 pub(crate) fn genesis_of(nodes: &[Node]) -> Genesis {
-    Genesis::new(NAME.to_owned(), genesis_nodes(nodes)).expect("legal names")
+    Genesis::new(CLUSTER_NAME.to_owned(), genesis_nodes(nodes)).expect("legal names")
 }
 
 /// Builds the genesis (the initial configuration of the cluster). In a run with a forced recovery, node ids follow the
@@ -176,7 +176,8 @@ pub(crate) fn genesis_of(nodes: &[Node]) -> Genesis {
 fn first_genesis(nodes: &[Node], options: &RunOptions, rules_plan: RulesPlan) -> Genesis {
     let rules = rules_plan.initial();
     match options.trials.has(Trial::Recovery) {
-        true => Genesis::listed(NAME.to_owned(), genesis_nodes(nodes), rules).expect("legal names"),
+        true => Genesis::listed(CLUSTER_NAME.to_owned(), genesis_nodes(nodes), rules)
+            .expect("legal names"),
         false => genesis_of(nodes).with_rules(rules),
     }
 }

@@ -44,7 +44,7 @@ pub(crate) fn run_script<T>(
 }
 
 /// Runs two scripts concurrently, until both have finished.
-pub(crate) async fn both(one: impl Future<Output = ()>, other: impl Future<Output = ()>) {
+pub(crate) async fn join_scripts(one: impl Future<Output = ()>, other: impl Future<Output = ()>) {
     let (mut one, mut other, mut done) = (pin!(one), pin!(other), [false; 2]);
     poll_fn(|context| {
         done[0] = done[0] || one.as_mut().poll(context).is_ready();
@@ -89,7 +89,7 @@ impl<'a> Terminal<'a> {
     }
 
     /// Waits until `probe` returns a value. Returns `None` if that has not happened by `end_ns`.
-    async fn find<T>(
+    async fn poll_until<T>(
         self,
         end_ns: u64,
         mut probe: impl FnMut(&mut World) -> Option<T>,
@@ -105,7 +105,8 @@ impl<'a> Terminal<'a> {
     }
 
     pub(crate) async fn pause(self, time_ns: u64) {
-        self.find(self.now_ns() + time_ns, |_| None::<()>).await;
+        self.poll_until(self.now_ns() + time_ns, |_| None::<()>)
+            .await;
     }
 
     /// Waits until `lacks` returns `None`. Until then, `lacks` returns a description of what is still missing. Fails
@@ -187,7 +188,7 @@ impl<'a> Terminal<'a> {
         };
         let (mut splitter, mut hello_left) = (Splitter::default(), HELLO_BYTES);
         loop {
-            let bytes = match self.find(end_ns, next).await {
+            let bytes = match self.poll_until(end_ns, next).await {
                 None | Some(Packet::End) => {
                     return Err(RequestFailure::Failed("no answer".to_owned()));
                 }

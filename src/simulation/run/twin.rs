@@ -73,7 +73,7 @@ impl World {
         let is_calm = self.run_until(|it| it.are_all_healthy() && has_links(it))?;
         // When the node reconnects, each member sends it a single reminder of what it has acknowledged. With datagrams,
         // that reminder could be lost, and so could all heartbeats for an election timeout.
-        if !is_calm || self.peer_transport != Transport::Stream || !self.have_all_three_voters() {
+        if !is_calm || self.peer_transport != Transport::Stream || !self.all_have_three_voters() {
             return Ok(0);
         }
         let mut twin = Twin::of(self, slot);
@@ -85,7 +85,7 @@ impl World {
         }
         self.nodes[slot].paused_until_ns = self.now_ns + INSTEAD_NS + 50 * MS;
         twin.run_for(self, INSTEAD_NS)?;
-        let promised = twin.promised_beyond(self, slot);
+        let promised = twin.groups_acked_ahead(self, slot);
         twin.node.crash(
             self.now_ns,
             &CrashLoss::All(CrashOutcome::Lost),
@@ -173,7 +173,7 @@ impl Twin {
     }
 
     /// Returns the groups in which the twin, as a voter, has acknowledged committed entries that the paused node lacks.
-    fn promised_beyond(&self, world: &World, slot: NetworkSlot) -> BTreeSet<GroupId> {
+    fn groups_acked_ahead(&self, world: &World, slot: NetworkSlot) -> BTreeSet<GroupId> {
         let intact = self
             .node
             .replicas()
@@ -247,7 +247,7 @@ impl Twin {
         }
         self.next_dial_ns = world.now_ns + REDIAL_NS;
         let (own, from) = (self.node.identity(), self.node.slot);
-        for (shard, wanted) in self.node.shards_by_number().zip(self.node.wanted()) {
+        for (shard, wanted) in self.node.shard_ids().zip(self.node.wanted()) {
             for wanted in wanted.iter() {
                 let sockets = &mut self.node.sockets;
                 let is_linked = sockets.peer(shard, wanted.peer).is_some()

@@ -10,9 +10,9 @@ use crate::trace::Trace;
 use crate::users::client_event::ClientEvent;
 use crate::users::client_variation::{DriftingClock, draw_strategy};
 use crate::users::deliveries::Delivery;
-use crate::users::dialing::{clear_hello_shard, downgrade_hello, node_at, protocol_of};
+use crate::users::dialing::{clear_hello_shard, downgrade_hello, new_protocol, node_at};
 use crate::users::history::{ClientCommand, DoneCommand, History};
-use crate::users::query_tracker::{QueryTracker, give_token};
+use crate::users::query_tracker::{QueryTracker, publish_token};
 use crate::users::session_status;
 use crate::users::workload::{
     ClientSession, MachineKind, PendingCommand, WorkloadOptions, draw_command, unknown_command,
@@ -40,8 +40,8 @@ pub struct Client {
     clock: DriftingClock,
     node_count: usize,
     /// The nodes whose hellos are rewritten, so that they appear to run an older release, as during an upgrade.
-    older: Vec<NetworkSlot>,
-    /// The bytes received so far on each connection to an `older` node whose hello is still incomplete.
+    older_nodes: Vec<NetworkSlot>,
+    /// The bytes received so far on each connection to a node in `older_nodes` whose hello is still incomplete.
     partial_hellos: BTreeMap<ConnectionNumber, Vec<u8>>,
     options: WorkloadOptions,
     random: Random,
@@ -49,13 +49,13 @@ pub struct Client {
     /// The protocol's id for each connection of the simulated network.
     sockets: BTreeMap<ConnectionNumber, ConnectionId>,
     /// The reverse of `sockets`.
-    numbers: BTreeMap<ConnectionId, ConnectionNumber>,
+    connection_numbers: BTreeMap<ConnectionId, ConnectionNumber>,
     sessions: Vec<ClientSession>,
     queries: QueryTracker,
     /// The virtual time of the application's next random action.
     next_action_ns: u64,
     /// A counter from which the contents of commands are derived.
-    next_number: u64,
+    command_counter: u64,
     /// Whether the client starts no new work on its own, and only completes its pending requests. This is set at the
     /// end of a run, and for a client that a script controls.
     pub is_finishing: bool,
@@ -92,26 +92,26 @@ impl Client {
         };
         let node_count = endpoints.len();
         let meets_older = random.chance(1, 6);
-        let older = (0..node_count).filter(|_| meets_older && random.chance(2, 3));
-        let older = older.collect();
-        let protocol = protocol_of(settings, endpoints, ClientId::new(id), random.next_number());
+        let older_nodes = (0..node_count).filter(|_| meets_older && random.chance(2, 3));
+        let older_nodes = older_nodes.collect();
+        let protocol = new_protocol(settings, endpoints, ClientId::new(id), random.next_number());
         Self {
             names_shards,
             slot,
             protocol,
             clock: DriftingClock::draw(&mut random),
             node_count,
-            older,
+            older_nodes,
             partial_hellos: BTreeMap::new(),
             queries: QueryTracker::new(Random::new(random.next_number()), options),
             options,
             random,
             trace,
             sockets: BTreeMap::new(),
-            numbers: BTreeMap::new(),
+            connection_numbers: BTreeMap::new(),
             sessions: Vec::new(),
             next_action_ns: 0,
-            next_number: u64::try_from(slot).unwrap_or(0) << 32,
+            command_counter: u64::try_from(slot).unwrap_or(0) << 32,
             is_finishing: false,
             paused_until_ns: 0,
         }
@@ -124,7 +124,7 @@ impl Client {
         offered: &[OfferedGroup],
         names_shards: bool,
     ) -> Self {
-        (self.is_finishing, self.names_shards, self.older) = (true, names_shards, Vec::new());
+        (self.is_finishing, self.names_shards, self.older_nodes) = (true, names_shards, Vec::new());
         for offered in offered {
             let key = self.protocol.open_session(offered.0);
             let session = ClientSession::new(key, *offered, Strategy::default());
@@ -142,7 +142,7 @@ impl Client {
             self.next_action_ns
         };
         action_ns
-            .min(self.clock.when(self.protocol.due_ns()))
+            .min(self.clock.virtual_ns_at(self.protocol.due_ns()))
             .max(self.paused_until_ns)
     }
 
@@ -167,7 +167,7 @@ impl Client {
             }
             Packet::End => {
                 self.sockets.remove(&number);
-                self.numbers.remove(&connection);
+                self.connection_numbers.remove(&connection);
                 self.protocol
                     .on_closed(connection, now_ns, "the connection ended");
             }
@@ -223,7 +223,7 @@ impl Client {
         network: &mut Network,
     ) -> Vec<(ConnectionNumber, NetworkSlot)> {
         while let Some(connection) = self.protocol.next_hangup() {
-            if let Some(number) = self.numbers.remove(&connection) {
+            if let Some(number) = self.connection_numbers.remove(&connection) {
                 self.sockets.remove(&number);
                 network.close(now_ns, number, self.slot, CloseMode::SomeBytes);
             }
@@ -235,8 +235,8 @@ impl Client {
             };
             let number = network.open(Transport::Stream, self.slot, node);
             self.sockets.insert(number, dial.connection);
-            self.numbers.insert(dial.connection, number);
-            if self.older.contains(&node) {
+            self.connection_numbers.insert(dial.connection, number);
+            if self.older_nodes.contains(&node) {
                 self.partial_hellos.insert(number, Vec::new());
             }
             dialed.push((number, node));
@@ -246,7 +246,7 @@ impl Client {
             if !self.names_shards {
                 clear_hello_shard(&mut bytes);
             }
-            if let Some(number) = self.numbers.get(&connection) {
+            if let Some(number) = self.connection_numbers.get(&connection) {
                 network.send(now_ns, *number, self.slot, &bytes);
             }
             self.protocol.on_sent(connection, bytes.len());
@@ -284,7 +284,7 @@ impl Client {
         } else if self.random.chance(self.options.repeat_permille, 1000) {
             self.protocol.repeat_in_flight(self.sessions[at].key);
         } else if self.random.chance(self.options.query_permille, 1000) {
-            self.ask(now_ns, at, history);
+            self.send_queries(now_ns, at, history);
         } else {
             let count = 1 + self.random.below(self.options.in_flight_max as u64);
             for _ in 0..count {
@@ -299,14 +299,14 @@ impl Client {
         if is_full || session.is_closing || !self.protocol.has_room(session.key) {
             return;
         }
-        self.next_number += 1;
+        self.command_counter += 1;
         let drawn = draw_command(
             &mut self.random,
             session.machine,
             &self.options,
-            self.next_number,
+            self.command_counter,
         );
-        let unknown = unknown_command(self.next_number).filter(|_| !self.is_finishing);
+        let unknown = unknown_command(self.command_counter).filter(|_| !self.is_finishing);
         let (operation, command) = unknown.unwrap_or(drawn);
         let bytes = match &command {
             ClientCommand::Append(bytes) | ClientCommand::Map(_, bytes) => bytes,
@@ -338,7 +338,7 @@ impl Client {
         }
     }
 
-    fn ask(&mut self, now_ns: u64, at: usize, history: &mut History) {
+    fn send_queries(&mut self, now_ns: u64, at: usize, history: &mut History) {
         let (session, protocol) = (&self.sessions[at], &mut self.protocol);
         for _ in 0..=self.random.below(QUERIES_AT_ONCE_MAX) {
             let strategy = draw_strategy(&mut self.random, self.node_count);
@@ -460,7 +460,7 @@ impl Client {
             history.deliveries(session.group).note_receipt(index);
         }
         if session.submitted.is_empty() {
-            give_token(&self.protocol, session.group, session.seen, history)?;
+            publish_token(&self.protocol, session.group, session.seen, history)?;
         }
         let done = DoneCommand {
             session: session.id.unwrap_or(SessionId::new(0)),
@@ -474,7 +474,7 @@ impl Client {
     /// Returns whether some nodes appear to this client to run an older release. Sessions cannot read at followers on
     /// such nodes.
     pub(crate) const fn meets_older_nodes(&self) -> bool {
-        !self.older.is_empty()
+        !self.older_nodes.is_empty()
     }
 
     /// Returns the client's sessions, including those that are not open yet.

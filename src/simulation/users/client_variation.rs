@@ -32,7 +32,7 @@ impl DriftingClock {
     }
 
     /// Returns the first virtual time at which this clock shows at least `shown_ns`, or `u64::MAX` for never.
-    pub(crate) fn when(self, shown_ns: u64) -> u64 {
+    pub(crate) fn virtual_ns_at(self, shown_ns: u64) -> u64 {
         let scaled = shown_ns.checked_mul(MILLION);
         scaled.map_or(u64::MAX, |it| it.div_ceil(self.pace))
     }
@@ -72,10 +72,10 @@ mod tests {
         for pace in [MILLION - DRIFT_PPM_MAX, MILLION, MILLION + DRIFT_PPM_MAX] {
             let clock = DriftingClock { pace };
             for shown_ns in (1..100).chain([600_000_000_007]) {
-                assert!(clock.at(clock.when(shown_ns)) >= shown_ns);
-                assert!(clock.at(clock.when(shown_ns) - 1) < shown_ns);
+                assert!(clock.at(clock.virtual_ns_at(shown_ns)) >= shown_ns);
+                assert!(clock.at(clock.virtual_ns_at(shown_ns) - 1) < shown_ns);
             }
-            assert_eq!(clock.when(u64::MAX), u64::MAX);
+            assert_eq!(clock.virtual_ns_at(u64::MAX), u64::MAX);
         }
     }
 }

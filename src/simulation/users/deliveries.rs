@@ -55,7 +55,7 @@ impl Deliveries {
     }
 
     /// Returns the number of the last event that a session has delivered to its application, or 0 if there is none.
-    pub(crate) fn last_of(&self, session: SessionId) -> u64 {
+    pub(crate) fn last_event_of(&self, session: SessionId) -> u64 {
         let mut delivery = self.sessions.get(&session).into_iter().flatten().rev();
         let last = delivery.find_map(|delivery| match delivery {
             Delivery::Event(number, ..) => Some(*number),

@@ -47,7 +47,7 @@ pub(crate) fn downgrade_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
 
 /// Creates the protocol of a simulated client. It accepts its first cluster map without cross-checking it at the other
 /// endpoints, because the saved seeds were recorded without those connections.
-pub(super) fn protocol_of(
+pub(super) fn new_protocol(
     options: Options,
     endpoints: Vec<String>,
     id: ClientId,

@@ -56,7 +56,7 @@ pub struct Operator {
     /// 0 (the metadata group) can have a quorum while too few nodes can take a new group.
     pub(crate) do_nodes_change: bool,
     /// How many times a keyspace was refused for lack of nodes, in a run in which nodes join and leave.
-    pub lack_count: u64,
+    pub too_few_nodes_count: u64,
     /// How many changes of a state machine's options the operator has seen take effect.
     pub alter_count: u64,
     /// Keyspaces that were created since this list was last taken.
@@ -80,7 +80,7 @@ impl Operator {
             next_node: 0,
             failures_in_a_row: 0,
             do_nodes_change: false,
-            lack_count: 0,
+            too_few_nodes_count: 0,
             alter_count: 0,
             created: Vec::new(),
             complaint: None,
@@ -99,7 +99,7 @@ impl Operator {
 
     /// Makes the operator spread its requests over the first `node_count` nodes. Call this if nodes join the cluster
     /// after it was formed.
-    pub fn ask_all_of(&mut self, node_count: usize) {
+    pub fn set_node_count(&mut self, node_count: usize) {
         self.node_count = node_count;
     }
 
@@ -261,7 +261,7 @@ impl Operator {
         };
         self.failures_in_a_row = 0;
         if self.do_nodes_change && job.lacks_nodes(output) {
-            self.lack_count += 1;
+            self.too_few_nodes_count += 1;
             return self.add(now_ns + job.pause_ns(), job);
         }
         self.alter_count +=

@@ -93,7 +93,7 @@ const FITS: &str = "events are small, and timers are few";
 impl Publisher {
     /// Pauses the current callback if it should pause once more, and returns whether it did. If the option is on, the
     /// callbacks of some entries pause up to 19 times.
-    fn pauses(&mut self, context: &mut Context<Self>) -> bool {
+    fn try_pause(&mut self, context: &mut Context<Self>) -> bool {
         let Self(total, _, PauseState { is_on, count }) = self;
         let wanted = Random::new(context.index().number())
             .below(160)
@@ -124,7 +124,7 @@ impl Machine for Publisher {
     }
 
     fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
-        if self.pauses(context) {
+        if self.try_pause(context) {
             return;
         }
         context
@@ -148,7 +148,7 @@ impl Apply<Append<'_>> for Publisher {
             commit.session.expect("it takes no others"),
             commit.command.payload,
         );
-        if self.pauses(context) {
+        if self.try_pause(context) {
             return Appended {
                 count: 0.into(),
                 hash: 0.into(),

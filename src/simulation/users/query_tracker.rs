@@ -47,7 +47,7 @@ pub(crate) struct QueryTracker {
     options: WorkloadOptions,
     pending: BTreeMap<QueryKey, PendingQuery>,
     /// The highest index in the tokens that the client has taken, for each group.
-    given: BTreeMap<GroupId, Index>,
+    taken_tokens: BTreeMap<GroupId, Index>,
 }
 
 impl QueryTracker {
@@ -56,7 +56,7 @@ impl QueryTracker {
             random,
             options,
             pending: BTreeMap::new(),
-            given: BTreeMap::new(),
+            taken_tokens: BTreeMap::new(),
         }
     }
 
@@ -74,8 +74,8 @@ impl QueryTracker {
         };
         history.read_counters.tokens += 1;
         protocol.at_least(group, recovery, index);
-        let given = self.given.entry(group).or_default();
-        *given = index.max(*given);
+        let taken_tokens = self.taken_tokens.entry(group).or_default();
+        *taken_tokens = index.max(*taken_tokens);
         if self.random.chance(1, 8) {
             let query = PendingQuery {
                 session: None,
@@ -117,14 +117,14 @@ impl QueryTracker {
                 .unwrap_or(u64::MAX),
         };
         let then_ns = now_ns.saturating_sub(staleness_ns);
-        let given = self.given.get(&group).copied().unwrap_or_default();
+        let taken_tokens = self.taken_tokens.get(&group).copied().unwrap_or_default();
         let seen = if has_session {
             session.seen
         } else {
             Index::ZERO
         };
         let at_least = (history.floor_at(group, then_ns), "the answers to all")
-            .max((given, "a token"))
+            .max((taken_tokens, "a token"))
             .max((seen, "its session"));
         let asking = Asking {
             session: has_session.then_some(session.key),
@@ -178,7 +178,7 @@ impl QueryTracker {
             (session.last_query, session.seen) = (index, session.seen.max(index));
             session.note_delivery(history, Delivery::QueryAnswer(index));
             if query.level != QueryLevel::Causal {
-                session.promised.push((query.issued, index));
+                session.query_bounds.push((query.issued, index));
                 history.require_seen(query.group, id, query.issued, index)?;
             }
             if query.is_at_follower && session.reads_at.is_some() {
@@ -189,7 +189,7 @@ impl QueryTracker {
         }
         if let Some(kind) = query.kind {
             if query.session.is_none() {
-                give_token(protocol, query.group, index, history)?;
+                publish_token(protocol, query.group, index, history)?;
             }
             let answered = AnsweredQuery {
                 index,
@@ -218,7 +218,7 @@ impl QueryTracker {
 /// # Errors
 /// Fails if the protocol has no position for the group, or a position below `seen`, which is an index that the client
 /// has seen.
-pub(crate) fn give_token(
+pub(crate) fn publish_token(
     protocol: &Protocol,
     group: GroupId,
     seen: Index,

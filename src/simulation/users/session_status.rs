@@ -48,7 +48,7 @@ pub(crate) fn sync_session_status(
         }
         if session.suspension_ns != due_ns {
             session.suspension_ns = due_ns;
-            let open = clock.when(confirmed_ns)..clock.when(due_ns);
+            let open = clock.virtual_ns_at(confirmed_ns)..clock.virtual_ns_at(due_ns);
             history.on_confirmed(session.group, id, open);
         }
         let reads_at = protocol.reads_at(key);

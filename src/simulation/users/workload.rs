@@ -119,7 +119,7 @@ pub struct ClientSession {
     pub last_command: Index,
     /// One pair for each answered query with a level above `Causal`. It has the newest command that the query had to
     /// see, and the index that the query saw. `on_done` checks later answers to commands against these pairs.
-    pub promised: Vec<(SequenceNumber, Index)>,
+    pub query_bounds: Vec<(SequenceNumber, Index)>,
     /// The number of this session's commands that the machine `bench` must have counted.
     pub count: u64,
     /// The hash that the machine `bench` must have computed over this session's commands.
@@ -181,7 +181,7 @@ impl ClientSession {
             submitted: VecDeque::new(),
             seen: Index::ZERO,
             last_command: Index::ZERO,
-            promised: Vec::new(),
+            query_bounds: Vec::new(),
             count: 0,
             hash: 0,
         }
@@ -222,7 +222,7 @@ impl ClientSession {
             ));
         }
         self.last_command = index;
-        for (up_to, saw) in &self.promised {
+        for (up_to, saw) in &self.query_bounds {
             if sequence <= *up_to && index > *saw {
                 return Err(format!(
                     "a sequential query of session {id:?} saw {saw}, but command {sequence}, issued before it, stands \
@@ -230,7 +230,7 @@ impl ClientSession {
                 ));
             }
         }
-        self.promised.retain(|(up_to, _)| *up_to > sequence);
+        self.query_bounds.retain(|(up_to, _)| *up_to > sequence);
         if let ClientCommand::Append(payload) = &submitted.command {
             self.count += 1;
             self.hash = bench::next_hash(self.hash, payload);

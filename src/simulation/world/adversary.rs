@@ -56,7 +56,7 @@ impl World {
                 let now = replica.and_then(|view| view.replica.term_at(index));
                 let has_fallen = now.is_some_and(|now| now < term);
                 match has_fallen {
-                    true => self.note_fall(participants, index),
+                    true => self.on_entry_replaced(participants, index),
                     false => None,
                 }
             }
@@ -167,7 +167,11 @@ impl World {
         ))
     }
 
-    fn note_fall(&mut self, participants: Participants, index: Index) -> Option<SuccessionStage> {
+    fn on_entry_replaced(
+        &mut self,
+        participants: Participants,
+        index: Index,
+    ) -> Option<SuccessionStage> {
         self.fall_count += 1;
         let (group, follower) = (participants.group, participants.follower);
         let text = format!("the term at {index} of group {group} falls on node {follower}");

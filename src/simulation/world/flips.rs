@@ -47,12 +47,12 @@ impl World {
         let at = self.random.below(lines.len().max(1) as u64);
         let at = usize::try_from(at).unwrap_or(0);
         if at < lines.len() {
-            let (path, offset, line) = lines.swap_remove(at);
+            let (path, offset, expected_bytes) = lines.swap_remove(at);
             let flip = PlannedFlip {
                 slot,
                 path,
                 offset,
-                line,
+                expected_bytes,
             };
             self.schedule_after(300 * MS, ScheduledAction::Flip(flip));
         }
@@ -68,7 +68,7 @@ impl World {
             Some(line.to_vec())
         });
         let disk = &self.nodes[flip.slot].disk;
-        if !are_healthy || line.as_ref() != Some(&flip.line) || !is_covered(disk, flip) {
+        if !are_healthy || line.as_ref() != Some(&flip.expected_bytes) || !is_covered(disk, flip) {
             return;
         }
         self.crash_and_restart(flip.slot, &CrashLoss::All(CrashOutcome::Kept), 50 * MS);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const MS: u64 = 1_000_000;
 /// How long memory stays fragmented. This is long enough for a node to begin defragmenting its state machines.
-const HOLES_NS: u64 = 6_000 * MS;
+const FRAGMENTED_NS: u64 = 6_000 * MS;
 /// The memory limit of a node during a memory shortage.
 const MEMORY_BYTES: u64 = 100_000_000;
 /// The amounts of memory that a node may be using during a shortage. There is one amount for each of the engine's
@@ -145,10 +145,10 @@ impl World {
                     self.network.clog(from, to, now_ns + long_ns);
                 }
             }
-            FaultKind::Break => self.break_some(slot),
-            FaultKind::SlowDisk => self.plan_soon(slot, slow(long_ns / 20)),
-            FaultKind::HungDisk => self.plan_soon(slot, slow(long_ns)),
-            FaultKind::CrashAtOperation => self.plan_soon(slot, Fault::Crash),
+            FaultKind::Break => self.break_connections(slot),
+            FaultKind::SlowDisk => self.plan_disk_fault(slot, slow(long_ns / 20)),
+            FaultKind::HungDisk => self.plan_disk_fault(slot, slow(long_ns)),
+            FaultKind::CrashAtOperation => self.plan_disk_fault(slot, Fault::Crash),
             FaultKind::Brownout => self.hang_disks_then_cut_power(long_ns),
             FaultKind::Succession => self.begin_succession(),
             FaultKind::Flip => self.plan_flip(slot),
@@ -172,12 +172,12 @@ impl World {
         let memory = MemoryUse::new(770_000, 1_000_000).with_holes(500_000);
         for slot in 0..self.nodes.len() {
             self.nodes[slot].disk.set_memory(Some(memory));
-            self.schedule_after(HOLES_NS, ScheduledAction::RestoreMemory(slot));
+            self.schedule_after(FRAGMENTED_NS, ScheduledAction::RestoreMemory(slot));
         }
     }
 
     /// Breaks the connections between a node and another node, or between the node and the last client.
-    fn break_some(&mut self, slot: NetworkSlot) {
+    fn break_connections(&mut self, slot: NetworkSlot) {
         let other = self.draw_node();
         let last_client = self.nodes.len() + self.clients.len() - 1;
         let other = if self.random.chance(1, 2) {
@@ -248,7 +248,7 @@ impl World {
     }
 
     /// Plans a fault for one of the next 20 operations of a disk.
-    fn plan_soon(&mut self, slot: NetworkSlot, fault: Fault) {
+    fn plan_disk_fault(&mut self, slot: NetworkSlot, fault: Fault) {
         let disk = &self.nodes[slot].disk;
         let at = disk.operation_count() + self.random.below(20);
         disk.set_plan(FaultPlan::none().with(at, fault));

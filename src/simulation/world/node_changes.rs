@@ -64,7 +64,7 @@ impl World {
     }
 
     /// Closes a node's connections to the peers that its shards no longer want to reach.
-    pub(crate) fn drop_unwanted(&mut self, slot: NetworkSlot) {
+    pub(crate) fn close_unwanted_peers(&mut self, slot: NetworkSlot) {
         let wanted = self.nodes[slot].wanted();
         for ((shard, peer), connection) in self.nodes[slot].sockets.peers() {
             let wanted = &wanted[usize::from(shard.number())];

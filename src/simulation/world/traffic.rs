@@ -62,7 +62,7 @@ impl World {
 
     /// Passes the packets that `deliver` has queued for a node to that node's sockets. They accumulate while the node's
     /// process is stopped.
-    pub(crate) fn take_held(&mut self, slot: NetworkSlot) {
+    pub(crate) fn read_packets(&mut self, slot: NetworkSlot) {
         if self.unread_packets[slot].is_empty() {
             return;
         }
@@ -119,7 +119,7 @@ impl World {
         }
         for (peer, mut bytes) in outgoing.peers {
             Checksums::default().add(&mut bytes);
-            if !self.has_gone_back {
+            if !self.may_logs_fork {
                 self.votes.on_sent(&bytes)?;
             }
             self.peer_sends += 1;
@@ -162,7 +162,7 @@ impl World {
     /// If nodes join and leave in this run, or after a forced recovery, the other node dials too. It dials less often,
     /// and only the peer's first shard.
     pub(crate) fn dial_peers(&mut self) {
-        let do_nodes_change = self.trials.has(Trial::Nodes) || self.has_gone_back;
+        let do_nodes_change = self.trials.has(Trial::Nodes) || self.may_logs_fork;
         for slot in 0..self.nodes.len() {
             let node = &self.nodes[slot];
             let Some((_, own_id)) = node.membership() else {
@@ -171,7 +171,7 @@ impl World {
             if self.now_ns < node.paused_until_ns {
                 continue;
             }
-            for (shard, wanted) in node.shards_by_number().zip(node.wanted()) {
+            for (shard, wanted) in node.shard_ids().zip(node.wanted()) {
                 for wanted in wanted.iter() {
                     if wanted.peer.node > own_id {
                         self.dial_peer(slot, shard, wanted, REDIAL_NS);

@@ -1,7 +1,7 @@
 //! Gives each simulated node its *turn*, in which its shards handle all work that is due. After a turn, the checkers
 //! inspect the node's state.
 
-use crate::checkers::kept_entries::absent_entry;
+use crate::checkers::kept_entries::describe_missing_entry;
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::faults::faulty_machine::{FaultyMachine, MISTAKEN};
 use crate::network::NetworkSlot;
@@ -37,7 +37,7 @@ impl World {
             Phase::Booting(_) | Phase::Running(_) if now_ns < node.paused_until_ns => return Ok(()),
             Phase::Booting(_) | Phase::Running(_) => {}
         }
-        self.take_held(slot);
+        self.read_packets(slot);
         let node = &mut self.nodes[slot];
         let is_due = node.next_event_ns().is_some_and(|at_ns| at_ns <= now_ns);
         if node.inputs.is_empty() && !is_due {
@@ -49,14 +49,14 @@ impl World {
             Err(exit) => {
                 self.trace
                     .note(now_ns, &format!("node {slot} ends: {}", exit.reason));
-                if exit.is_gone && self.dismissed.contains(&self.nodes[slot].incarnation) {
+                if exit.has_left_cluster && self.dismissed.contains(&self.nodes[slot].incarnation) {
                     self.crash(slot, &CrashLoss::All(CrashOutcome::Readable));
                     return Ok(());
                 }
-                if !exit.is_excused || exit.is_gone {
+                if !exit.is_excused || exit.has_left_cluster {
                     return Err(format!("node {slot} ends by itself: {}", exit.reason));
                 }
-                for shard in self.nodes[slot].shards().filter(|_| !self.has_gone_back) {
+                for shard in self.nodes[slot].shards().filter(|_| !self.may_logs_fork) {
                     self.agreement.note_logs(slot, shard)?;
                 }
                 self.end_process(slot);
@@ -76,7 +76,7 @@ impl World {
             self.send(slot, shard, outgoing)?;
         }
         if !self.dismissed.is_empty() {
-            self.drop_unwanted(slot);
+            self.close_unwanted_peers(slot);
         }
         self.set_backlogs(slot);
         match self.nodes[slot].is_checked {
@@ -100,14 +100,14 @@ impl World {
     /// Shows the state of a node to the checkers. Also writes a line to the trace for each replica whose role, term or
     /// start of the log has changed.
     fn check_node(&mut self, slot: NetworkSlot) -> Result<(), String> {
-        if let Some(histories) = &mut self.histories {
+        if let Some(histories) = &mut self.recovery_checker {
             histories.check_node(&self.nodes[slot])?;
         }
-        for shard in self.nodes[slot].shards().filter(|_| !self.has_gone_back) {
+        for shard in self.nodes[slot].shards().filter(|_| !self.may_logs_fork) {
             self.agreement.check_shard(slot, shard)?;
         }
         let node = &self.nodes[slot];
-        if let Some(what) = absent_entry(node).filter(|_| !node.is_flipped) {
+        if let Some(what) = describe_missing_entry(node).filter(|_| !node.is_flipped) {
             return Err(what);
         }
         for expiry in std::mem::take(&mut self.agreement.expiries) {

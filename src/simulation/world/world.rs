@@ -53,10 +53,10 @@ pub struct World {
     /// The record of when leaders last heard from each session. It serves to detect sessions that expire too early.
     pub session_activity: SessionActivity,
     /// The checker of forced recoveries, in a run that has them.
-    pub histories: Option<HistoryChecker>,
+    pub recovery_checker: Option<HistoryChecker>,
     /// Whether a forced recovery may have shortened or forked logs. `votes` and `agreement` cannot handle that, and are
     /// then skipped.
-    pub has_gone_back: bool,
+    pub may_logs_fork: bool,
     /// The log of the run's events.
     pub trace: Trace,
     /// The source of random numbers for all parts of the world that have no source of their own.
@@ -145,8 +145,8 @@ impl World {
             durability: DurabilityChecker::default(),
             agreement: AgreementChecker::default(),
             session_activity: SessionActivity::default(),
-            histories: None,
-            has_gone_back: false,
+            recovery_checker: None,
+            may_logs_fork: false,
             trace,
             peer_transport: Transport::Stream,
             schedule: FaultSchedule::none(),
@@ -183,7 +183,9 @@ impl World {
         self.nodes[slot].crash(now_ns, loss, &mut self.network);
         self.unread_packets[slot].clear();
         self.agreement.on_crash(slot);
-        self.histories.iter_mut().for_each(|it| it.on_crash(slot));
+        self.recovery_checker
+            .iter_mut()
+            .for_each(|it| it.on_crash(slot));
         self.dials.retain(|(node, _, _), _| *node != slot);
         self.roles.retain(|(node, _), _| *node != slot);
     }

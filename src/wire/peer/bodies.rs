@@ -86,7 +86,7 @@ pub(super) fn vote_response_body(granted: bool) -> VoteResponseBody {
     }
 }
 
-pub(super) fn accepted(response: &AppendResponse, proven: Index) -> AppendAcceptedBody {
+pub(super) fn accepted_body(response: &AppendResponse, proven: Index) -> AppendAcceptedBody {
     AppendAcceptedBody {
         proven: U64::new(proven.number()),
         round: U64::new(response.round.0),
@@ -97,7 +97,7 @@ pub(super) fn accepted(response: &AppendResponse, proven: Index) -> AppendAccept
     }
 }
 
-pub(super) fn refused(
+pub(super) fn refused_body(
     response: &AppendResponse,
     previous: Index,
     hint: Position,

@@ -12,9 +12,9 @@
 
 use super::bodies::{
     AppendRefusedBody, HeartbeatBody, HeartbeatResponseBody, ReadIndexBody, ReadIndexResponseBody,
-    RecollectionBody, accepted, position_body, read_accepted, read_heartbeat,
+    RecollectionBody, accepted_body, position_body, read_accepted, read_heartbeat,
     read_heartbeat_response, read_position, read_read_index_response, read_recollection,
-    read_refused, read_vote_request, read_vote_response, refused, vote_request_body,
+    read_refused, read_vote_request, read_vote_response, refused_body, vote_request_body,
     vote_response_body,
 };
 use super::envelope::{Envelope, EnvelopeLayout};
@@ -136,7 +136,7 @@ impl MessagesWriter {
     /// Completes the unfinished frame, if there is one.
     pub fn close(&mut self, out: &mut [u8]) {
         if let Some(start) = self.open.take() {
-            frame::close(out, start, FrameKind::PeerMessages.any(), 0);
+            frame::fill_header(out, start, FrameKind::PeerMessages.any(), 0);
         }
     }
 }
@@ -205,25 +205,25 @@ fn write(out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
         | Message::Recollection(_)
         | Message::LeaderProgress(_)
         | Message::Readmission(_)
-        | Message::Contradiction(_) => write_healing(message, &mut put),
+        | Message::Contradiction(_) => write_loss_message(message, &mut put),
     }
 }
 
 fn write_append_response(response: &AppendResponse, put: &mut impl FnMut(Kind, Term, &[u8])) {
     match response.outcome {
         AppendOutcome::Accepted { proven } => {
-            let body = accepted(response, proven);
+            let body = accepted_body(response, proven);
             put(Kind::AppendAccepted, response.term, body.as_bytes());
         }
         AppendOutcome::Refused { previous, hint } => {
-            let body = refused(response, previous, hint);
+            let body = refused_body(response, previous, hint);
             put(Kind::AppendRefused, response.term, body.as_bytes());
         }
     }
 }
 
 /// Encodes the messages that detect and handle a replica that has lost votes or entries.
-fn write_healing(message: &Message, put: &mut impl FnMut(Kind, Term, &[u8])) {
+fn write_loss_message(message: &Message, put: &mut impl FnMut(Kind, Term, &[u8])) {
     match message {
         Message::Recall(it) => put(Kind::Recall, it.term, &[]),
         Message::Recollection(it) => {

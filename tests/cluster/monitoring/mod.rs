@@ -105,7 +105,7 @@ fn idle_connections_and_a_reader_that_never_reads_lock_nobody_out() {
     let open = || std::fs::read_dir(&folder).expect("it runs").count();
     let before = open();
     // The test needs a thousand descriptors itself.
-    let _ = margay::runtime::resource_limits::process_limits();
+    let _ = margay::runtime::resource_limits::raise_limits();
     let connect = || TcpStream::connect(&http.address).expect("it listens");
     let mut idle: Vec<TcpStream> = (0..1_000).map(|_| connect()).collect();
     let mut deaf = connect();

@@ -108,7 +108,7 @@ impl Cluster {
         let (options, seed) = (self.options, self.seed);
         self.member_mut(number).start(options, seed);
         if self.heals {
-            self.input(number, &[], Replica::enable_healing);
+            self.input(number, &[], Replica::enable_rollback_checks);
         }
         self.inspect(number);
     }
@@ -179,7 +179,7 @@ impl Cluster {
                 let has_room = self.members[&to].has_room;
                 self.input(to, &records, |core, effects| match has_room {
                     true => core.on_append(from, &append, &views, effects),
-                    false => core.on_append_without_room(from, &append, &views, effects),
+                    false => core.on_append_without_space(from, &append, &views, effects),
                 });
             }
         }

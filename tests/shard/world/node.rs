@@ -259,7 +259,7 @@ impl Node {
             };
             // Each part of an entry that pauses takes a tick.
             let is_paused = shard.replicas().any(|it| it.host.is_paused());
-            if !is_first && returned.is_empty() && (is_paused || !shard.has_more()) {
+            if !is_first && returned.is_empty() && (is_paused || !shard.has_pending_work()) {
                 break;
             }
             shard.begin_turn();

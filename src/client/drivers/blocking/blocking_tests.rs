@@ -3,7 +3,8 @@
 use super::Client;
 use crate::error::{ClientError, SubmitError};
 use crate::fake_server::{
-    Add, Behavior, Counter, GROUP, ServerState, TIMEOUT, dead_address, hang, serve, serve_from,
+    Add, Behavior, Counter, GROUP, ServerState, TIMEOUT, dead_address, frozen_server, serve,
+    serve_from,
 };
 use crate::options::Options;
 use crate::typed::Session;
@@ -170,7 +171,7 @@ fn whoever_calls_while_the_client_ends_is_answered_in_time() {
 /// The first node of the list is frozen: its kernel accepts connections, but nothing answers.
 #[test]
 fn a_node_that_hangs_keeps_no_program_from_the_next_one() {
-    let (_hanging, address) = hang();
+    let (_hanging, address) = frozen_server();
     let endpoints = [address, serve(None)];
     let client = Client::connect(&endpoints, Options::default(), Duration::from_millis(1_500));
     assert!(client.is_ok(), "{client:?}");

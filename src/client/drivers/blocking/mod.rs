@@ -38,7 +38,7 @@ use crate::calls::request::{Command, ReleaseHook, Request, SessionGuard};
 use crate::calls::status::ClientState;
 use crate::calls::watch_cell::WatchCell;
 use crate::clock::{nanoseconds, now_ns};
-use crate::drivers::start::start;
+use crate::drivers::start::new_protocol;
 use crate::error::{ClientError, SubmitError};
 use crate::options::Options;
 use crate::protocol::SessionKey;
@@ -104,7 +104,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let protocol = start(cluster, tls, endpoints, options)?;
+        let protocol = new_protocol(cluster, tls, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
         let thread = DriverThread::spawn(protocol, endpoints.join(","), timeout_ns)?;
         let map = ask_map(&thread, timeout_ns, None)?;

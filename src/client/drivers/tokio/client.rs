@@ -18,7 +18,7 @@ use crate::calls::request::{ReleaseHook, Request, SessionGuard};
 use crate::calls::status::ClientState;
 use crate::calls::watch_cell::WatchCell;
 use crate::clock::{nanoseconds, now_ns};
-use crate::drivers::start::start;
+use crate::drivers::start::new_protocol;
 use crate::error::{ClientError, SubmitError, not_reached};
 use crate::options::Options;
 use crate::protocol::{Contact, Question, SessionKey};
@@ -98,7 +98,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let protocol = start(cluster, tls, endpoints, options)?;
+        let protocol = new_protocol(cluster, tls, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
         let (requests, queue) = mpsc::channel(QUEUE_CAPACITY);
         let dispatcher = Dispatcher::new(endpoints.join(","));

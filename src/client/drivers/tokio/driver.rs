@@ -30,7 +30,7 @@ pub(super) struct Driver {
     protocol: Protocol,
     queue: mpsc::Receiver<Request>,
     /// A buffer for the requests that a turn takes from the queue. It is empty between turns.
-    taken: Vec<Request>,
+    request_batch: Vec<Request>,
     sockets: Sockets,
     /// Tracks the open calls, and hands their results to the callers.
     dispatcher: Dispatcher,
@@ -51,7 +51,7 @@ impl Driver {
         Self {
             protocol,
             queue,
-            taken: Vec::with_capacity(REQUESTS_PER_TURN),
+            request_batch: Vec::with_capacity(REQUESTS_PER_TURN),
             sockets: Sockets::new(),
             dispatcher,
             alarm: Alarm {
@@ -88,7 +88,7 @@ impl Driver {
     fn poll_queue(&mut self, context: &mut Context<'_>) -> Progress {
         let polled = self
             .queue
-            .poll_recv_many(context, &mut self.taken, REQUESTS_PER_TURN);
+            .poll_recv_many(context, &mut self.request_batch, REQUESTS_PER_TURN);
         match polled {
             Poll::Pending => Progress::Idle,
             // The last handle was dropped.
@@ -97,7 +97,7 @@ impl Driver {
                 self.dispatcher.begin_end(&mut self.protocol, deadline_ns)
             }
             Poll::Ready(_) => {
-                for request in self.taken.drain(..) {
+                for request in self.request_batch.drain(..) {
                     self.dispatcher.on_request(&mut self.protocol, request);
                 }
                 if self.dispatcher.is_ending() {

@@ -127,7 +127,7 @@ async fn clones_of_a_session_are_used_in_many_tasks() {
 #[tokio::test]
 async fn a_connection_cut_under_many_commands_costs_no_second_execution() {
     let (address, memory) = serve_from(ServerState {
-        cut_after: Some(50),
+        disconnect_after: Some(50),
         ..ServerState::default()
     });
     let (_client, session) = open(&address).await;

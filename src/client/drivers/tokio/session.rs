@@ -87,7 +87,7 @@ impl Session {
     ///
     /// [`Call::fate`] returns these cases as an enum.
     pub fn submit(&self, operation: OperationId, bytes: impl Into<Vec<u8>>) -> Call {
-        let submitted = self.command(
+        let submitted = self.build_command(
             self.client.deadline_ns(),
             operation,
             bytes.into(),
@@ -155,7 +155,7 @@ impl Session {
             Ok(call) => CancelOnDrop {
                 session: self,
                 call,
-                is_open: true,
+                is_armed: true,
             },
             Err(error) => return Fate::NotSent(error),
         };
@@ -167,7 +167,7 @@ impl Session {
                 .post_in_turn(Request::GiveUp { session, call })
                 .await;
         }
-        open.is_open = false;
+        open.is_armed = false;
         fate
     }
 
@@ -180,7 +180,7 @@ impl Session {
         extra: ExtraAnswer,
         permit: Permit,
     ) -> Result<Call, ClientError> {
-        let (request, call) = self.command(deadline_ns, operation, bytes, extra, permit)?;
+        let (request, call) = self.build_command(deadline_ns, operation, bytes, extra, permit)?;
         self.client.post_in_turn(request).await?;
         Ok(call)
     }
@@ -190,7 +190,7 @@ impl Session {
         self.guard.status.as_ref()
     }
 
-    fn question(&self, operation: OperationId, level: QueryLevel) -> Question {
+    fn build_question(&self, operation: OperationId, level: QueryLevel) -> Question {
         Question {
             session: Some(self.guard.key),
             group: self.group,
@@ -201,7 +201,7 @@ impl Session {
     }
 
     /// Builds the request for a command, and the call that will receive its outcome. Fails if the command is too large.
-    fn command(
+    fn build_command(
         &self,
         deadline_ns: u64,
         operation: OperationId,
@@ -246,7 +246,7 @@ impl Session {
         level: QueryLevel,
         bytes: impl Into<Vec<u8>>,
     ) -> Call {
-        let question = self.question(operation, level);
+        let question = self.build_question(operation, level);
         self.client.ask(question, bytes.into())
     }
 
@@ -300,12 +300,12 @@ struct CancelOnDrop<'a> {
     session: &'a Session,
     call: Call,
     /// Whether dropping this guard cancels the command.
-    is_open: bool,
+    is_armed: bool,
 }
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        if self.is_open
+        if self.is_armed
             && self.session.give_up(&self.call).is_err()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {

@@ -37,7 +37,7 @@ pub(super) struct Sockets {
     sockets: BTreeMap<ConnectionId, Socket>,
     /// Resolves the addresses of the connections that the protocol wants to open.
     dialer: Dialer,
-    received: Box<[u8]>,
+    receive_buffer: Box<[u8]>,
 }
 
 impl Sockets {
@@ -45,7 +45,7 @@ impl Sockets {
         Self {
             sockets: BTreeMap::new(),
             dialer: Dialer::new(look_up),
-            received: vec![0; RECEIVE_BYTES].into_boxed_slice(),
+            receive_buffer: vec![0; RECEIVE_BYTES].into_boxed_slice(),
         }
     }
 
@@ -83,9 +83,9 @@ impl Sockets {
         }
         // The loop below polls every socket, so discard the protocol's list of connections with unsent bytes.
         while protocol.next_unsent().is_some() {}
-        let received = &mut self.received;
+        let receive_buffer = &mut self.receive_buffer;
         self.sockets.retain(|&connection, socket| {
-            match socket.poll(connection, protocol, received, context) {
+            match socket.poll(connection, protocol, receive_buffer, context) {
                 Ok(moved) => {
                     progress = progress.and(moved);
                     true
@@ -108,7 +108,7 @@ impl Socket {
         &mut self,
         connection: ConnectionId,
         protocol: &mut Protocol,
-        received: &mut [u8],
+        receive_buffer: &mut [u8],
         context: &mut Context<'_>,
     ) -> Result<Progress, String> {
         match self {
@@ -123,7 +123,7 @@ impl Socket {
             },
             Self::Open(stream) => {
                 let sent = send(stream, connection, protocol, context)?;
-                let mut buffer = ReadBuf::new(received);
+                let mut buffer = ReadBuf::new(receive_buffer);
                 match Pin::new(stream).poll_read(context, &mut buffer) {
                     Poll::Pending => Ok(sent),
                     Poll::Ready(Err(error)) => Err(error.to_string()),

@@ -23,7 +23,7 @@ impl Backoff {
     }
 
     /// Counts a failure and returns the delay before the next attempt, which is at least `least_ns`.
-    pub(crate) fn delay_ns(
+    pub(crate) fn next_delay_ns(
         &mut self,
         random: &mut Random,
         bounds: core::ops::Range<u64>,
@@ -49,18 +49,18 @@ mod tests {
     fn delays_grow_to_a_bound_and_differ() {
         let (mut random, mut backoff) = (Random::new(7), Backoff::default());
         let delays: Vec<_> = (0..12)
-            .map(|_| backoff.delay_ns(&mut random, 1_000..64_000, 0))
+            .map(|_| backoff.next_delay_ns(&mut random, 1_000..64_000, 0))
             .collect();
         assert!(delays[0] >= 500 && delays[0] < 1_000);
         assert!(delays[11] >= 32_000 && delays[11] < 64_000);
         assert_ne!(delays[10], delays[11]);
         backoff.reset();
-        assert!(backoff.delay_ns(&mut random, 1_000..64_000, 0) < 1_000);
+        assert!(backoff.next_delay_ns(&mut random, 1_000..64_000, 0) < 1_000);
     }
 
     #[test]
     fn what_a_server_asks_for_is_a_lower_bound() {
         let (mut random, mut backoff) = (Random::new(7), Backoff::default());
-        assert!(backoff.delay_ns(&mut random, 1_000..64_000, 50_000) >= 50_000);
+        assert!(backoff.next_delay_ns(&mut random, 1_000..64_000, 50_000) >= 50_000);
     }
 }

@@ -115,14 +115,14 @@ pub(crate) struct Link {
     /// The link is not dialed before this time.
     pub(crate) retry_at_ns: u64,
     /// The time at which the client's hello was written.
-    pub(crate) greeted_ns: u64,
+    pub(crate) hello_sent_ns: u64,
     /// The time that the server took to answer the hello.
-    pub(crate) greeting_ns: u64,
+    pub(crate) hello_rtt_ns: u64,
     /// When the connection became ready.
     pub(crate) ready_ns: u64,
     /// The time at which the client began to wait for an answer, or `None` if it does not wait. Received bytes reset it
     /// to `None` once the link is ready.
-    pub(crate) asked_at_ns: Option<u64>,
+    pub(crate) silent_since_ns: Option<u64>,
     /// Whether a silence timer exists for this connection.
     pub(crate) is_silence_armed: bool,
     /// The number of probes (requests to other nodes about the leader) that were attempted because this link was
@@ -164,10 +164,10 @@ impl Link {
             splitter: splitter(),
             backoff: Backoff::default(),
             retry_at_ns: 0,
-            greeted_ns: 0,
-            greeting_ns: 0,
+            hello_sent_ns: 0,
+            hello_rtt_ns: 0,
             ready_ns: 0,
-            asked_at_ns: None,
+            silent_since_ns: None,
             is_silence_armed: false,
             probes: 0,
             protocol: 0,
@@ -229,8 +229,8 @@ impl Link {
         self.protocol = hello.common_version().unwrap_or_default();
         self.has_checksums = self.tls.is_none() && Checksums::are_known_by(hello);
         self.ready_ns = now_ns;
-        self.asked_at_ns = None;
-        self.greeting_ns = now_ns - self.greeted_ns;
+        self.silent_since_ns = None;
+        self.hello_rtt_ns = now_ns - self.hello_sent_ns;
         self.answerer = Some(hello.sender);
         self.has_node_left = false;
         self.failure = None;
@@ -246,7 +246,7 @@ impl Link {
         self.has_checksums = false;
         self.hello.clear();
         self.splitter = splitter();
-        self.asked_at_ns = None;
+        self.silent_since_ns = None;
         self.is_silence_armed = false;
         self.keep_alive_at_ns = u64::MAX;
         self.attachments.clear();

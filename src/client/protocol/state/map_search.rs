@@ -21,7 +21,7 @@ pub(crate) struct MapSearch {
     /// Whether another search must follow this one, because a caller needs a map that is requested after its call.
     pub(crate) is_wanted_again: bool,
     /// If no map has arrived by this time, another node is asked.
-    pub(crate) late_ns: u64,
+    pub(crate) timeout_at_ns: u64,
     pub(crate) backoff: Backoff,
     /// No request is sent before this time.
     pub(crate) paused_until_ns: u64,
@@ -34,7 +34,7 @@ pub(crate) struct MapSearch {
     /// The time until which the first search waits for the maps of the other addresses that the user gave. It is set
     /// when that wait begins.
     pub(crate) cross_check_until_ns: Option<u64>,
-    /// The position, in the map's list of nodes, of the node that `want_another_node` dialed last.
+    /// The position, in the map's list of nodes, of the node that `dial_another_node` dialed last.
     pub(crate) node_cursor: usize,
     /// The name that the cluster must have.
     pub(crate) expected_name: Option<String>,

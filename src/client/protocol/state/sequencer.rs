@@ -53,7 +53,7 @@ struct InFlightCommand {
     /// The epoch of the command's last transmission, or `None` if it was never sent.
     epoch: Option<u8>,
     /// The number of transmissions that may have been applied, because no refusal has ruled that out.
-    open_sendings: u32,
+    unrefused_sends: u32,
     /// The time at which to report that the command is still pending. It is `u64::MAX` after that report, or if there
     /// is no deadline.
     deadline_ns: u64,
@@ -146,7 +146,7 @@ impl Sequencer {
         self.in_flight.push_back(InFlightCommand {
             payload,
             epoch: None,
-            open_sendings: 0,
+            unrefused_sends: 0,
             deadline_ns,
             state: CommandState::Waiting,
             events: 0,
@@ -247,7 +247,7 @@ impl Sequencer {
         self.send_from = sequence.number() + 1;
         let command = self.in_flight.get_mut(first + skipped)?;
         command.epoch = Some(epoch);
-        command.open_sendings += 1;
+        command.unrefused_sends += 1;
         CommandHeader::acknowledge(&mut command.payload, below);
         Some((sequence, &command.payload))
     }
@@ -302,7 +302,7 @@ impl Sequencer {
         self.in_flight.get(usize::try_from(distance).ok()?)
     }
 
-    fn find(&mut self, sequence: SequenceNumber) -> Option<&mut InFlightCommand> {
+    fn get_mut(&mut self, sequence: SequenceNumber) -> Option<&mut InFlightCommand> {
         let distance = sequence.number().checked_sub(self.acknowledged_below)?;
         self.in_flight.get_mut(usize::try_from(distance).ok()?)
     }
@@ -319,7 +319,7 @@ impl Sequencer {
 
     /// Stores the output of an applied command that must wait for an earlier command or for an event.
     pub(crate) fn on_done(&mut self, sequence: SequenceNumber, index: Index, output: &[u8]) {
-        let Some(command) = self.find(sequence) else {
+        let Some(command) = self.get_mut(sequence) else {
             return;
         };
         if matches!(
@@ -335,7 +335,7 @@ impl Sequencer {
 
     /// Records that the answer to a command must be delivered after the events up to number `events`.
     pub(crate) fn order_after_events(&mut self, sequence: SequenceNumber, events: u64) {
-        if let Some(command) = self.find(sequence) {
+        if let Some(command) = self.get_mut(sequence) {
             command.events = events;
         }
     }
@@ -361,15 +361,16 @@ impl Sequencer {
 
     /// Records that one transmission of a command was refused, and is known to have changed nothing.
     pub(crate) fn on_not_taken(&mut self, sequence: SequenceNumber) {
-        if let Some(command) = self.find(sequence) {
-            command.open_sendings = command.open_sendings.saturating_sub(1);
+        if let Some(command) = self.get_mut(sequence) {
+            command.unrefused_sends = command.unrefused_sends.saturating_sub(1);
         }
     }
 
     /// Returns whether a command is unanswered, and none of its transmissions can have been applied.
     pub(crate) fn is_untaken(&self, sequence: SequenceNumber) -> bool {
         let command = self.get(sequence);
-        command.is_some_and(|it| matches!(it.state, CommandState::Waiting) && it.open_sendings == 0)
+        command
+            .is_some_and(|it| matches!(it.state, CommandState::Waiting) && it.unrefused_sends == 0)
     }
 
     /// Returns whether a skip has replaced this command, and is not answered yet.
@@ -381,7 +382,7 @@ impl Sequencer {
     /// Records that the outcome of a command is final, without an output. If its skip was applied, the command
     /// completes with the refusal that caused the skip.
     pub(crate) fn on_decided(&mut self, sequence: SequenceNumber, refusal: Refusal) {
-        let Some(command) = self.find(sequence) else {
+        let Some(command) = self.get_mut(sequence) else {
             return;
         };
         match command.state {
@@ -412,7 +413,7 @@ impl Sequencer {
     ) -> bool {
         let below = self.acknowledged_below();
         let Some(command) = self
-            .find(sequence)
+            .get_mut(sequence)
             .filter(|it| matches!(it.state, CommandState::Waiting))
         else {
             return false;
@@ -458,7 +459,7 @@ impl Sequencer {
     pub(crate) fn abandon_oldest(&mut self) -> Option<(SequenceNumber, Delivery)> {
         let sequence = self.acknowledged_below();
         let oldest = self.in_flight.front()?;
-        let delivery = match oldest.open_sendings {
+        let delivery = match oldest.unrefused_sends {
             0 => Delivery::NotApplied,
             _ => Delivery::MaybeApplied,
         };

@@ -157,7 +157,7 @@ impl Session {
     }
 
     /// Returns the request that opens the session.
-    pub(crate) const fn open(&self) -> Open {
+    pub(crate) const fn open_request(&self) -> Open {
         Open {
             client: self.client,
             attempt: self.attempt,
@@ -219,7 +219,7 @@ impl Session {
     }
 
     /// Returns the event number up to which all events have been delivered to the application, or are lost.
-    pub(crate) fn events_passed(&self) -> u64 {
+    pub(crate) fn events_delivered(&self) -> u64 {
         self.inbox
             .oldest()
             .map_or(self.events_received, |it| it.number - 1)

@@ -255,7 +255,7 @@ fn callers_wait_for_a_confirmed_map_from_another_node() {
     scene.cut_off("n1");
     scene.cut_off("n2");
     scene.join(4);
-    let number = scene.protocol.ask_for_map();
+    let number = scene.protocol.request_fresh_map();
     while !scene.protocol.has_map(number) {
         scene.pass(10);
     }
@@ -269,7 +269,7 @@ fn without_a_quorum_of_group_0_callers_get_an_unconfirmed_map_and_the_search_goe
     for address in ["n1", "n2", "n3"] {
         scene.cut_off(address);
     }
-    let number = scene.protocol.ask_for_map();
+    let number = scene.protocol.request_fresh_map();
     scene.open();
     assert!(!scene.protocol.has_map(number), "sessions do not wait");
     scene.pass(1_000);
@@ -311,7 +311,7 @@ fn a_client_that_knows_a_successor_does_not_take_the_map_of_given_up_nodes() {
         }
         scene.hosts.get_mut(address).expect("it runs").own = Some(own);
     }
-    let number = scene.protocol.ask_for_map();
+    let number = scene.protocol.request_fresh_map();
     while !scene.protocol.has_map(number) {
         scene.pass(10);
     }

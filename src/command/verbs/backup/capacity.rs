@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// The estimated size of a checkpoint is increased by `1 / MARGIN_SHARE`, to allow for its framing and for the commands
 /// that arrive in the meantime.
-const MARGIN_SHARE: u64 = 4;
+const MARGIN_DIVISOR: u64 = 4;
 
 /// Returns the reason why the nodes cannot take all checkpoints at once, or `None` if they can. Members that did not
 /// answer are ignored.
@@ -33,7 +33,7 @@ pub(super) fn shortage(replies: &[Reply], leaders: &GroupsByNode) -> Option<Stri
     for (reply, capacity) in &capacities {
         for (group, bytes) in reply.groups.iter().zip(&capacity.checkpoint_bytes) {
             let size = sizes.entry(*group).or_default();
-            *size = bytes.saturating_add(bytes / MARGIN_SHARE).max(*size);
+            *size = bytes.saturating_add(bytes / MARGIN_DIVISOR).max(*size);
         }
     }
     // For each node: the total number of bytes by which the logs of its shards must grow, and the largest free disk

@@ -78,7 +78,7 @@ pub(super) fn announce(console: &Console, globals: &Globals, manifest: &Manifest
 }
 
 /// Returns the grants and settings that the manifest contains. Fails if the backup was taken without them.
-pub(super) fn of(manifest: Manifest) -> Result<ClusterData, Failure> {
+pub(super) fn from_manifest(manifest: Manifest) -> Result<ClusterData, Failure> {
     manifest.cluster_data.ok_or_else(|| {
         Failure::new(Code::BackupUnfit).with(
             "reason",
@@ -153,7 +153,8 @@ pub(super) fn restore(
         let mut request = SettingsRequest::default();
         request.put = Some((name.clone(), Some(*value)));
         if is_real {
-            changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))?;
+            changes::ask(globals, &request)?
+                .map_err(|refusal| changes::change_failure(&refusal, None))?;
         }
         lines.push(format!("{set} {name} to {}", value_text(name, *value)));
     }

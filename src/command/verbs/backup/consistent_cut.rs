@@ -21,7 +21,7 @@
 //! appending after a timeout.
 
 use super::capacity;
-use super::group_saver::{DELETED, STALL_TIMEOUT};
+use super::group_saver::{DELETED_REASON, STALL_TIMEOUT};
 use super::nodes::{NodeConnections, is_deleted};
 use super::pacer::{Pacer, SHORT_PAUSE};
 use super::shards::{GroupsByNode, Reply, ShardConnections};
@@ -44,10 +44,10 @@ const HOLD_PAUSE: Duration = Duration::from_millis(1);
 /// The time that the groups have to get ready, as a multiple of `--timeout`. It is generous because many groups change
 /// their leader when a node fails, and again when the node returns. The time starts again whenever a checkpoint that a
 /// leader is writing makes progress.
-const PREPARE_TIMEOUTS: u32 = 2;
+const PREPARE_TIMEOUT_FACTOR: u32 = 2;
 
 /// The interval at which the pins are renewed.
-const KEEP_PAUSE: Duration = Duration::from_nanos(BACKUP_PIN_TIMEOUT_NS / 6);
+const PIN_RENEWAL_INTERVAL: Duration = Duration::from_nanos(BACKUP_PIN_TIMEOUT_NS / 6);
 
 /// The reason why an attempt to save all groups at the same instant has failed.
 pub(super) enum Obstacle {
@@ -70,7 +70,7 @@ impl From<Failure> for Obstacle {
 /// One attempt to pin the checkpoints of all groups at the same instant. Dropping it ends its holds and pins.
 pub(super) struct ConsistentCut {
     /// The random id by which the nodes identify this attempt.
-    run: u64,
+    attempt_id: u64,
     shards: ShardConnections,
     /// The nodes that take part in this attempt, each with its groups. Initially these are all members. Once the groups
     /// are ready, only the leaders remain.
@@ -86,7 +86,7 @@ struct Readiness {
     /// because a deposed leader may still believe that it leads.
     leaders: BTreeMap<GroupId, Vec<(NodeId, HoldStage)>>,
     /// For each group, the number of members that are still waiting for a restore to send them their first state.
-    empty: BTreeMap<GroupId, usize>,
+    restoring_counts: BTreeMap<GroupId, usize>,
 }
 
 impl ConsistentCut {
@@ -98,7 +98,7 @@ impl ConsistentCut {
         pacer: &mut Pacer<'_>,
     ) -> Result<Self, Obstacle> {
         let mut cut = Self {
-            run: RandomState::new().hash_one(()),
+            attempt_id: RandomState::new().hash_one(()),
             shards: ShardConnections::default(),
             involved: GroupsByNode::new(),
             pins: BTreeMap::new(),
@@ -106,13 +106,15 @@ impl ConsistentCut {
         let groups = keyspaces.iter().flat_map(|it| &it.groups).chain(others);
         let mut groups: Vec<GroupId> = groups.copied().collect();
         groups.sort_unstable();
-        pacer.begin(
+        pacer.begin_task(
             "waiting until all groups can take a checkpoint".to_owned(),
             0,
         );
         let leaders = cut.prepare(nodes, keyspaces, &groups, pacer)?;
         let members = std::mem::replace(&mut cut.involved, leaders);
-        let capacities = cut.shards.ask(cut.run, HoldAction::Measure, &members);
+        let capacities = cut
+            .shards
+            .ask(cut.attempt_id, HoldAction::Measure, &members);
         if let Some(reason) = capacity::shortage(&capacities, &cut.involved) {
             return Err(Obstacle::Persistent(reason));
         }
@@ -123,8 +125,8 @@ impl ConsistentCut {
     }
 
     /// Returns the random id by which the nodes identify the holds and pins of this attempt.
-    pub(super) const fn run(&self) -> u64 {
-        self.run
+    pub(super) const fn attempt_id(&self) -> u64 {
+        self.attempt_id
     }
 
     /// Returns the node that has pinned the checkpoint of `group`, and the index of that checkpoint. Panics if the
@@ -135,18 +137,18 @@ impl ConsistentCut {
 
     /// Runs `work` while a background thread renews all pins. A separate thread is needed because a single step of the
     /// work, such as fetching a chunk or verifying a file, may take a long time.
-    pub(super) fn keep_during<T>(
+    pub(super) fn keep_pins_during<T>(
         &self,
         mut shards: ShardConnections,
         work: impl FnOnce() -> T,
     ) -> T {
         let (working, is_over) = channel::<()>();
-        let (run, involved) = (self.run, &self.involved);
+        let (attempt_id, involved) = (self.attempt_id, &self.involved);
         thread::scope(|scope| {
             scope.spawn(move || {
-                while is_over.recv_timeout(KEEP_PAUSE) == Err(RecvTimeoutError::Timeout) {
+                while is_over.recv_timeout(PIN_RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                     // Errors are ignored here. A lost pin is noticed when its group is fetched.
-                    shards.ask(run, HoldAction::Keep, involved);
+                    shards.ask(attempt_id, HoldAction::Keep, involved);
                 }
             });
             let _working = working;
@@ -163,7 +165,10 @@ impl ConsistentCut {
         groups: &[GroupId],
         pacer: &mut Pacer<'_>,
     ) -> Result<GroupsByNode, Obstacle> {
-        let timeout = nodes.globals.timeout().saturating_mul(PREPARE_TIMEOUTS);
+        let timeout = nodes
+            .globals
+            .timeout()
+            .saturating_mul(PREPARE_TIMEOUT_FACTOR);
         let (mut deadline, mut progress) = (Deadline::after(timeout), None);
         loop {
             self.shards.update_endpoints(nodes);
@@ -172,7 +177,7 @@ impl ConsistentCut {
                     nodes.members(*group).into_iter().map(|node| (node, *group))
                 }));
             let readiness = Readiness::of(self.shards.ask(
-                self.run,
+                self.attempt_id,
                 HoldAction::Prepare,
                 &self.involved,
             ))?;
@@ -217,7 +222,7 @@ impl ConsistentCut {
         let (deadline, mut left) = (Deadline::after(timeout), self.involved.clone());
         loop {
             let mut again = Vec::new();
-            for reply in self.shards.ask(self.run, action, &left) {
+            for reply in self.shards.ask(self.attempt_id, action, &left) {
                 let node = reply.node;
                 for (group, stage) in stages(reply).map_err(Obstacle::Transient)? {
                     match (action, stage) {
@@ -249,7 +254,8 @@ impl ConsistentCut {
 impl Drop for ConsistentCut {
     fn drop(&mut self) {
         // Errors are ignored, because holds and pins time out on a node that misses this request.
-        self.shards.ask(self.run, HoldAction::Drop, &self.involved);
+        self.shards
+            .ask(self.attempt_id, HoldAction::Drop, &self.involved);
     }
 }
 
@@ -272,7 +278,7 @@ impl Readiness {
                 if matches!(stage, HoldStage::Stopped | HoldStage::NoRoom) {
                     return Err(obstacle(node, group, &stage));
                 } else if stage == HoldStage::BeingRestored {
-                    *readiness.empty.entry(group).or_default() += 1;
+                    *readiness.restoring_counts.entry(group).or_default() += 1;
                 } else if stage != HoldStage::NotLeader {
                     readiness
                         .leaders
@@ -296,7 +302,7 @@ impl Readiness {
     ) -> Result<(), Obstacle> {
         let is_empty =
             |(group, count): &(&GroupId, &usize)| 2 * **count > nodes.members(**group).len();
-        if let Some((group, _)) = self.empty.iter().find(is_empty) {
+        if let Some((group, _)) = self.restoring_counts.iter().find(is_empty) {
             return Err(Obstacle::NothingToSave(
                 *group,
                 BackupAnswer::BEING_RESTORED.to_owned(),
@@ -308,7 +314,7 @@ impl Readiness {
                 .first()
                 .filter(|it| nodes.map.group(**it).is_none());
             if let Some(group) = unmapped.filter(|_| is_deleted(&nodes.globals, keyspace)) {
-                return Err(Obstacle::NothingToSave(*group, DELETED.to_owned()));
+                return Err(Obstacle::NothingToSave(*group, DELETED_REASON.to_owned()));
             }
         }
         Ok(())

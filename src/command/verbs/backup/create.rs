@@ -61,7 +61,7 @@ impl Create {
         if is_stream && self.keep.is_some() {
             return Ok(console.usage_error("--keep needs a folder, and `--to -` is a stream"));
         } else if is_stream {
-            console.yield_output();
+            console.reserve_output();
         } else if self.keep.is_some() && !self.to.is_dir() {
             return Err(Failure::new(Code::BackupNotWritten)
                 .with("path", self.to.display())
@@ -104,7 +104,7 @@ impl Create {
             cluster_data::announce(console, globals, &manifest);
         }
         if is_stream {
-            report::note(console, &manifest);
+            report::print_to_stderr(console, &manifest);
             return Ok(Exit::Done);
         }
         let pruned = self

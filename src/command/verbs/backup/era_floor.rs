@@ -36,7 +36,7 @@ impl EraFloor {
 
 /// Returns two eras: the era to request now, and the lowest era that an earlier run of the same command may have
 /// requested. They differ only with `--above now`, where the era grows with the clock.
-pub(super) fn eras(above: Option<EraFloor>, saved_era: u32, hours: Hours) -> (u32, u32) {
+pub(super) fn era_and_minimum(above: Option<EraFloor>, saved_era: u32, hours: Hours) -> (u32, u32) {
     let after_backup = saved_era.saturating_add(ERAS_AFTER_BACKUP);
     let (least, age) = match above {
         None => (after_backup, 0),
@@ -67,7 +67,8 @@ mod tests {
     #[test]
     fn by_the_clock_each_hour_has_a_later_era_and_a_repeat_accepts_any_of_them() {
         for saved_era in [0, 20_000, 90_000] {
-            let at = |now| eras(Some(EraFloor::Now), saved_era, Hours { taken: 20_000, now });
+            let at =
+                |now| era_and_minimum(Some(EraFloor::Now), saved_era, Hours { taken: 20_000, now });
             let [first, second, slow_clock] = [20_003, 20_004, 5].map(at);
             assert!(
                 second.0 > first.0
@@ -81,7 +82,7 @@ mod tests {
     #[test]
     fn without_the_option_the_clock_does_not_count() {
         assert_eq!(
-            eras(
+            era_and_minimum(
                 None,
                 3,
                 Hours {

@@ -151,7 +151,7 @@ pub(super) fn require_unchanged(
         hash.update(piece);
         let count = piece.len();
         file.consume(count);
-        pacer.count(0)?;
+        pacer.add_progress(0)?;
     }
     match hash_text(hash.digest128()) == saved.hash {
         true => Ok(()),

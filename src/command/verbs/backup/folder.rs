@@ -31,10 +31,10 @@ fn name_at(unix_seconds: u64) -> String {
 pub(super) fn is_dated_in_future(path: &Path) -> bool {
     let latest = name_at(margay_tls::unix_seconds() + CLOCK_SKEW_SECONDS);
     let name = path.file_name().and_then(|it| it.to_str());
-    name.is_some_and(|it| is_time(it) && *it > *latest)
+    name.is_some_and(|it| is_timestamp(it) && *it > *latest)
 }
 
-pub(super) fn is_time(name: &str) -> bool {
+pub(super) fn is_timestamp(name: &str) -> bool {
     let shape = name.replace(|it: char| it.is_ascii_digit(), "0");
     shape == "00000000T000000Z"
 }
@@ -43,7 +43,7 @@ pub(super) fn is_time(name: &str) -> bool {
 pub(super) fn reject_backup_folder(path: &Path) -> Result<(), Failure> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let newest = entries
-        .filter(|it| it.file_name().to_str().is_some_and(is_time))
+        .filter(|it| it.file_name().to_str().is_some_and(is_timestamp))
         .map(|it| it.path())
         .max_by_key(|it| (!is_dated_in_future(it), it.clone()));
     newest

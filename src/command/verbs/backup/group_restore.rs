@@ -72,7 +72,7 @@ pub(super) struct GroupRestore<'a, 'b> {
 
 impl GroupRestore<'_, '_> {
     /// Returns the stage of the most advanced member that answers.
-    pub(super) fn fill_stage(&mut self) -> FillStage {
+    pub(super) fn poll_stage(&mut self) -> FillStage {
         self.ask_members(&[])
             .best
             .map_or(FillStage::Nothing, |(fill_stage, _)| fill_stage)
@@ -95,7 +95,7 @@ impl GroupRestore<'_, '_> {
                 // The answer is ignored, because the next poll shows whether the group has opened.
                 Some((FillStage::Ready, leader)) => drop(self.ask(leader, RestoreAction::Open)),
                 Some((FillStage::Nothing | FillStage::Begun, _)) if tried.len() == ATTEMPTS_MAX => {
-                    return Err(self.unfinished(retry_reason.or(obstacle)));
+                    return Err(self.unfinished_failure(retry_reason.or(obstacle)));
                 }
                 Some((FillStage::Nothing | FillStage::Begun, node)) => {
                     tried.push(node);
@@ -118,9 +118,9 @@ impl GroupRestore<'_, '_> {
                 self.nodes.refresh();
             }
             if stall_deadline.left().is_none() || replication_deadline.left().is_none() {
-                return Err(self.unfinished(obstacle));
+                return Err(self.unfinished_failure(obstacle));
             }
-            self.pacer.begin(
+            self.pacer.begin_task(
                 format!("group {}: waiting until a quorum has its state", self.group),
                 0,
             );
@@ -177,7 +177,7 @@ impl GroupRestore<'_, '_> {
         let (group, bytes) = (self.group, source.state_bytes());
         let chunks =
             u32::try_from(bytes.div_ceil(CHECKPOINT_CHUNK_BYTES as u64)).unwrap_or(u32::MAX);
-        self.pacer.begin(
+        self.pacer.begin_task(
             format!("group {group} to node {node}"),
             source.plain_bytes(),
         );
@@ -196,7 +196,7 @@ impl GroupRestore<'_, '_> {
                 stage = self.step(node, RestoreAction::Chunk(number, Blob::new(chunk)))?;
                 self.pacer.transfer(bytes)?;
             } else {
-                self.pacer.count(bytes)?;
+                self.pacer.add_progress(bytes)?;
             }
             number += 1;
             Ok(())
@@ -254,7 +254,7 @@ impl GroupRestore<'_, '_> {
         )
     }
 
-    fn unfinished(&self, reason: Option<String>) -> Failure {
+    fn unfinished_failure(&self, reason: Option<String>) -> Failure {
         let reason = reason.unwrap_or_else(|| {
             "no quorum has got its state in time: see `margay health`".to_owned()
         });

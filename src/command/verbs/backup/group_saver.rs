@@ -45,14 +45,14 @@ const RECONNECTS_MAX: usize = 3;
 /// because the node may be encoding another group's checkpoint first.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) const DELETED: &str = "it was deleted meanwhile";
+pub(super) const DELETED_REASON: &str = "it was deleted meanwhile";
 
 pub(super) fn require_not_deleted(
     globals: &Globals,
     keyspace: &Keyspace,
 ) -> Result<(), AttemptError> {
     match is_deleted(globals, keyspace) {
-        true => Err(AttemptError::Retry(DELETED.to_owned())),
+        true => Err(AttemptError::Retry(DELETED_REASON.to_owned())),
         false => Ok(()),
     }
 }
@@ -70,7 +70,7 @@ struct CheckpointProgress {
 impl CheckpointProgress {
     /// Records the byte count from the latest answer. A count that has fallen, or has just appeared, means a new
     /// checkpoint. If the count has changed, returns the timeout that the caller should restart its deadline with.
-    fn follow(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
+    fn record(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
         let before = std::mem::replace(&mut self.written, written);
         let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
         self.begun += usize::from(is_new);
@@ -129,7 +129,7 @@ impl GroupSaver<'_, '_> {
         target: &Target,
     ) -> Result<SavedGroup, AttemptError> {
         self.pacer
-            .begin(format!("{}: waiting for its checkpoint", self.title()), 0);
+            .begin_task(format!("{}: waiting for its checkpoint", self.title()), 0);
         let state = self
             .wait_for_pinned_state(node)?
             .filter(|it| it.index == index);
@@ -206,7 +206,7 @@ impl GroupSaver<'_, '_> {
         self.run = RandomState::new().hash_one(self.group);
         let title = self.title();
         self.pacer
-            .begin(format!("{title}: waiting for a checkpoint"), 0);
+            .begin_task(format!("{title}: waiting for a checkpoint"), 0);
         let timeout = self.nodes.globals.timeout();
         let (mut deadline, mut reason) = (Deadline::after(timeout), None);
         let mut members = self.nodes.members(self.group).into_iter().peekable();
@@ -229,7 +229,7 @@ impl GroupSaver<'_, '_> {
                 None
             };
             deadline = checkpoints
-                .follow(written, timeout)
+                .record(written, timeout)
                 .map_or(deadline, Deadline::after);
             match answer {
                 _ if checkpoints.begun > CHECKPOINTS_MAX => {
@@ -282,18 +282,18 @@ impl GroupSaver<'_, '_> {
         (chunks, bytes): (u32, u64),
         target: &Target,
     ) -> Result<(GroupFiles, (u64, u128)), AttemptError> {
-        self.pacer.begin(self.title(), bytes);
+        self.pacer.begin_task(self.title(), bytes);
         let mut files = target.begin_group(self.group)?;
         let (mut state_bytes, mut hash) = (0, Xxh3::new());
         for number in 0..chunks {
-            let piece = self.piece(node, BackupAction::Chunk(number))?;
+            let piece = self.fetch_piece(node, BackupAction::Chunk(number))?;
             state_bytes += piece.bytes().len() as u64;
             hash.update(piece.bytes());
             files.state.write(piece.bytes())?;
         }
         let (mut operation, mut index) = (OperationId::new(0), Index::ZERO);
         loop {
-            let piece = self.piece(node, BackupAction::Entries(operation, index))?;
+            let piece = self.fetch_piece(node, BackupAction::Entries(operation, index))?;
             let Some(last) = record::records(piece.bytes()).last() else {
                 return Ok((files, (state_bytes, hash.digest128())));
             };
@@ -309,7 +309,7 @@ impl GroupSaver<'_, '_> {
         }
     }
 
-    fn piece(&mut self, node: NodeId, action: BackupAction) -> Result<Blob, AttemptError> {
+    fn fetch_piece(&mut self, node: NodeId, action: BackupAction) -> Result<Blob, AttemptError> {
         match self.ask_with_retries(node, &BackupStep::new(self.group, self.run, action))? {
             Ok(BackupAnswer::Piece(piece)) => {
                 self.pacer.transfer(piece.bytes().len())?;
@@ -363,10 +363,10 @@ impl GroupSaver<'_, '_> {
     fn give_up(&self, reason: &str) -> AttemptError {
         self.require_not_deleted()
             .err()
-            .unwrap_or_else(|| AttemptError::Fatal(self.not_taken(reason)))
+            .unwrap_or_else(|| AttemptError::Fatal(self.not_taken_failure(reason)))
     }
 
-    pub(super) fn not_taken(&self, reason: &str) -> Failure {
+    pub(super) fn not_taken_failure(&self, reason: &str) -> Failure {
         let mut failure = Failure::new(Code::BackupNotTaken)
             .remedy("margay health   shows what the group waits for; then repeat the command,");
         if let Some(keyspace) = self.keyspace {
@@ -417,7 +417,7 @@ mod tests {
         ];
         let long = Some(STALL_TIMEOUT);
         assert_eq!(
-            answers.map(|it| checkpoints.follow(it, timeout)),
+            answers.map(|it| checkpoints.record(it, timeout)),
             [None, long, None, long, None, long, Some(timeout), None]
         );
         assert_eq!(checkpoints.begun, 2);

@@ -13,7 +13,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
 
-const V2_KEYS: &str =
+const V2_KEYS_WARNING: &str =
     "warning: clients of this etcd have used API version 2, whose keys are not imported";
 
 /// A summary of an etcd file, for the JSON and text output.
@@ -117,7 +117,7 @@ pub(in crate::verbs) fn try_import(
             .applied()
             .and_then(|it| MemberLog::beside(path, it).ok()?);
         if log.is_some_and(|it| it.has_v2_keys) {
-            console.warn(V2_KEYS);
+            console.warn(V2_KEYS_WARNING);
         }
         file.import(true)
     };
@@ -222,7 +222,7 @@ fn check_member(console: &Console, path: &Path, applied: AppliedIndex) -> Result
         ));
     }
     if log.has_v2_keys {
-        console.warn(V2_KEYS);
+        console.warn(V2_KEYS_WARNING);
     }
     if log.missing_writes == 0 {
         return Ok(());

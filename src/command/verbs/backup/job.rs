@@ -71,7 +71,7 @@ impl RestoreJob {
         if let Some(in_force) = offers.rules_in_force().filter(|it| *it < rules) {
             return Err(self.rules_needed(rules).with("in force", in_force));
         }
-        let lacking = offers.lacking(machine, oldest, *machine_version);
+        let lacking = offers.nodes_lacking(machine, oldest, *machine_version);
         if lacking.is_empty() {
             return Ok(());
         }
@@ -111,11 +111,11 @@ impl RestoreJob {
             }
             Ok(KeyspaceRestored::RulesNeeded(rules)) => Err(self.rules_needed(rules)),
             Ok(KeyspaceRestored::EarlierEra) => {
-                Err(self.differs("with lower versions and fences than --above asks for"))
+                Err(self.differs_failure("with lower versions and fences than --above asks for"))
             }
-            Ok(KeyspaceRestored::OtherKeys) => Err(self.differs("with other --keys")),
+            Ok(KeyspaceRestored::OtherKeys) => Err(self.differs_failure("with other --keys")),
             Ok(KeyspaceRestored::OtherReplicas(count)) => {
-                Err(self.differs(&format!("with --replicas {count}")))
+                Err(self.differs_failure(&format!("with --replicas {count}")))
             }
             Ok(KeyspaceRestored::NoEraLeft) => Err(self.backup.unfit_failure(
                 "no versions and fences are left above those of the backup and of this cluster",
@@ -154,7 +154,7 @@ impl RestoreJob {
                 group,
                 source,
             }
-            .fill_stage()
+            .poll_stage()
                 == FillStage::Open
         };
         let existed = !is_new && groups.iter().all(is_open);
@@ -171,7 +171,7 @@ impl RestoreJob {
                     source,
                 }
                 .advance_to(goal)
-                .map_err(|it| self.unfinished(&it, &nodes.globals, &keyspace))?;
+                .map_err(|it| self.unfinished_failure(&it, &nodes.globals, &keyspace))?;
             }
         }
         let sources = keyspace.groups.iter().zip(&self.sources);
@@ -200,7 +200,7 @@ impl RestoreJob {
     ///
     /// Called once the groups are open, so that the growth does not start while they are being filled. The keyspace
     /// serves clients by then, so a failure only causes a warning.
-    pub(super) fn remember_replicas(
+    pub(super) fn request_growth(
         &self,
         console: &Console,
         globals: &Globals,
@@ -217,7 +217,7 @@ impl RestoreJob {
         let answer = Cluster::of(globals).try_ask(&ChangeRequest::new(order, Intent::Begin));
         if !matches!(answer, Ok(Ok(_))) {
             let name = &restored.name;
-            console.warn(&program::commands(&format!(
+            console.warn(&program::rename_commands(&format!(
                 "warning: keyspace {name} had {had} replicas, and may not grow to that by itself; \
                  after nodes have joined: margay keyspace alter {name} --replicas {had}"
             )));
@@ -239,7 +239,12 @@ impl RestoreJob {
 
     /// Returns the error for a restore that could not be completed. If the keyspace was deleted in the meantime, the
     /// error does not suggest `keyspace delete`, because another keyspace may have taken the name.
-    fn unfinished(&self, cause: &Failure, globals: &Globals, keyspace: &Keyspace) -> Failure {
+    fn unfinished_failure(
+        &self,
+        cause: &Failure,
+        globals: &Globals,
+        keyspace: &Keyspace,
+    ) -> Failure {
         let name = &self.request.asked.name;
         if is_deleted(globals, keyspace) {
             return refused::keyspace(name)
@@ -255,7 +260,7 @@ impl RestoreJob {
             .remedy(format!("or give up: margay keyspace delete {name} --yes"))
     }
 
-    pub(super) fn exists(&self, reason: &str) -> Failure {
+    pub(super) fn exists_failure(&self, reason: &str) -> Failure {
         refused::keyspace(&self.request.asked.name)
             .because(reason)
             .with("changed", "nothing")
@@ -268,7 +273,7 @@ impl RestoreJob {
 
     /// Returns the error for a keyspace that an earlier command created from the same backup, but with different flags.
     /// `how` describes the difference.
-    fn differs(&self, how: &str) -> Failure {
+    fn differs_failure(&self, how: &str) -> Failure {
         let name = &self.request.asked.name;
         refused::keyspace(name)
             .because(format!("an earlier restore has created it {how}"))
@@ -299,7 +304,7 @@ impl RestoreJob {
         } = &self.request.asked;
         let failure = refused::keyspace(name);
         match refusal {
-            KeyspaceRefusal::Exists => self.exists("a keyspace with this name exists"),
+            KeyspaceRefusal::Exists => self.exists_failure("a keyspace with this name exists"),
             KeyspaceRefusal::BadName => failure
                 .because("this is no name for a keyspace")
                 .remedy("give it one with --as"),

@@ -37,12 +37,12 @@ pub(super) struct NodeConnections {
     /// The open connection to each node.
     lines: BTreeMap<NodeId, Line>,
     /// The nodes whose requests have timed out, each with the time until which it is skipped.
-    silent: BTreeMap<NodeId, Deadline>,
+    skipped_until: BTreeMap<NodeId, Deadline>,
 }
 
 impl NodeConnections {
     pub(super) fn find(globals: &Globals) -> Result<Self, Failure> {
-        let (globals, map) = in_latest_history(&with_members(globals)?)?;
+        let (globals, map) = without_stale_nodes(&with_members(globals)?)?;
         let map = map.map_or_else(|| read_map(&globals), Ok)?;
         let addresses = locate(&globals.addresses(), &map.nodes, globals.deadline());
         Ok(Self {
@@ -50,7 +50,7 @@ impl NodeConnections {
             map,
             addresses,
             lines: BTreeMap::new(),
-            silent: BTreeMap::new(),
+            skipped_until: BTreeMap::new(),
         })
     }
 
@@ -100,7 +100,7 @@ impl NodeConnections {
     ) -> Result<Q::Answer, OperatorError> {
         let endpoint = self.endpoint(node).ok_or(OperatorError::NoAddress)?;
         if self
-            .silent
+            .skipped_until
             .get(&node)
             .is_some_and(|until| until.left().is_some())
         {
@@ -127,7 +127,8 @@ impl NodeConnections {
         if answer.as_ref().is_err_and(|it| {
             matches!(it, OperatorError::TimedOut { .. }) || deadline.left().is_none()
         }) {
-            self.silent.insert(node, Deadline::after(SILENT_BACKOFF));
+            self.skipped_until
+                .insert(node, Deadline::after(SILENT_BACKOFF));
         }
         answer
     }
@@ -163,7 +164,7 @@ fn identity_timeout(globals: &Globals) -> Duration {
 ///
 /// Also returns the newest map among the nodes that know the latest recovery. Fails if two nodes have been through
 /// conflicting recoveries.
-fn in_latest_history(globals: &Globals) -> Result<(Globals, Option<Map>), Failure> {
+fn without_stale_nodes(globals: &Globals) -> Result<(Globals, Option<Map>), Failure> {
     let (addresses, timeout) = (globals.addresses(), identity_timeout(globals));
     let history_at = |address: &String| {
         let known = fetch_table(address, Deadline::after(timeout)).ok()??;

@@ -88,8 +88,8 @@ impl<'a> Pacer<'a> {
         }
     }
 
-    /// Installs handlers for SIGINT and SIGTERM. The first signal then makes the next `count`, `wait` or `transfer`
-    /// fail, so that the subcommand can clean up. A second signal kills the process.
+    /// Installs handlers for SIGINT and SIGTERM. The first signal then makes the next `add_progress`, `wait` or
+    /// `transfer` fail, so that the subcommand can clean up. A second signal kills the process.
     pub(super) fn catch_signals(&self) {
         // If the handlers were installed twice, the first signal would be treated as the second.
         if self.is_catching.replace(true) {
@@ -100,7 +100,7 @@ impl<'a> Pacer<'a> {
     }
 
     /// Returns the flag that the signal handlers set.
-    pub(super) fn interruption(&self) -> Arc<AtomicBool> {
+    pub(super) fn interrupt_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_interrupted)
     }
 
@@ -113,13 +113,13 @@ impl<'a> Pacer<'a> {
     }
 
     /// Begins a task of about `bytes` bytes, which the progress bar labels with `text`.
-    pub(super) fn begin(&mut self, text: String, bytes: u64) {
+    pub(super) fn begin_task(&mut self, text: String, bytes: u64) {
         (self.text, self.bytes) = (text, (0, bytes));
     }
 
     /// Records that `bytes` bytes were transferred over the network, and sleeps until the rate limit allows more.
     pub(super) fn transfer(&mut self, bytes: usize) -> Result<(), Failure> {
-        self.count(bytes)?;
+        self.add_progress(bytes)?;
         let Some(rate) = self.rate else { return Ok(()) };
         // Idle time earns at most `PAUSE` of credit. Otherwise a burst would follow each long pause.
         self.due = self.due.max(self.clock.elapsed().saturating_sub(PAUSE));
@@ -132,12 +132,12 @@ impl<'a> Pacer<'a> {
 
     pub(super) fn wait(&mut self, pause: Duration) -> Result<(), Failure> {
         sleep(pause);
-        self.count(0)
+        self.add_progress(0)
     }
 
     /// Adds `bytes` to the progress of the current task, and redraws the progress bar if that is due. Fails if a signal
     /// has interrupted the command.
-    pub(super) fn count(&mut self, bytes: usize) -> Result<(), Failure> {
+    pub(super) fn add_progress(&mut self, bytes: usize) -> Result<(), Failure> {
         self.bytes.0 += bytes as u64;
         let now = self.clock.elapsed();
         if now >= self.shown + 2 * PAUSE {

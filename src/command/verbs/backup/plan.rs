@@ -171,7 +171,7 @@ impl KeyspaceBackup {
         let (groups, mut sources) = (&self.keyspace.all_groups, Vec::new());
         for group in groups {
             pacer.begin_part(sources.len(), groups.len());
-            pacer.begin(format!("checking {}, group {group}", self.keyspace.name), 0);
+            pacer.begin_task(format!("checking {}, group {group}", self.keyspace.name), 0);
             let source = self.newest(*group).cloned().map(|(directory, saved)| {
                 let outline = saved.check(&directory, pacer)?;
                 let hash = u128::from_str_radix(&saved.state.hash, 16);

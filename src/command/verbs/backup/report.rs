@@ -38,7 +38,7 @@ pub(super) fn print(
 }
 
 /// Prints the report about a streamed backup. It goes to standard error, because standard output carries the backup.
-pub(super) fn note(console: &Console, manifest: &Manifest) {
+pub(super) fn print_to_stderr(console: &Console, manifest: &Manifest) {
     let text = text(&Report {
         directory: "-".to_owned(),
         manifest,

@@ -142,7 +142,7 @@ impl Restore {
         let (found, parts) = (found?, [&self.with[..], &self.only].concat());
         let from: Vec<PathBuf> = found.iter().map(|it| it.path.clone()).collect();
         let saved = (!parts.is_empty())
-            .then(|| Manifest::read(&from[0]).and_then(cluster_data::of))
+            .then(|| Manifest::read(&from[0]).and_then(cluster_data::from_manifest))
             .transpose()?;
         let mut report = match self.only.is_empty() {
             true => {
@@ -208,7 +208,7 @@ impl Restore {
         let mut keyspaces = Vec::new();
         for (job, known) in jobs.iter().zip(known) {
             let restored = job.run(known, &mut nodes, &mut pacer)?;
-            job.remember_replicas(console, &nodes.globals, &restored);
+            job.request_growth(console, &nodes.globals, &restored);
             if jobs.len() > 1 && !restored.existed {
                 pacer.note(&format!("keyspace {} serves", restored.name));
             }
@@ -231,9 +231,9 @@ impl Restore {
             .first()
             .filter(|_| keyspaces.iter().all(|it| it.existed))
         {
-            return Err(
-                job.exists("it was restored from this backup already, and may have changed since")
-            );
+            return Err(job.exists_failure(
+                "it was restored from this backup already, and may have changed since",
+            ));
         }
         Ok(Report {
             keyspaces,
@@ -309,7 +309,8 @@ impl Restore {
             replicas: self.replicas.unwrap_or(if keeps_count { had } else { 0 }),
         };
         let saved_era = outlines().map(|it| it.era).max().unwrap_or(0);
-        let (era, min_era_of_earlier_run) = era_floor::eras(self.above, saved_era, backup.hours);
+        let (era, min_era_of_earlier_run) =
+            era_floor::era_and_minimum(self.above, saved_era, backup.hours);
         let states = sources.iter().map(|it| it.as_ref().map(|it| it.hash));
         let mut request = KeyspaceRestore::new(create, era, states.collect());
         request.spread = (keys == KeyLayout::Spread).then_some(Spread::Even);

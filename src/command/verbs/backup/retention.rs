@@ -8,17 +8,17 @@
 //! * That time is before the new backup's. If several runs overlap, the latest backup therefore survives.
 
 use super::files::require_unchanged;
-use super::folder::is_time;
+use super::folder::is_timestamp;
 use super::manifest::{MANIFEST_HASH, Manifest, SavedFile};
 use super::pacer::Pacer;
-use super::target::{clear, own_files};
+use super::target::{backup_files, clear};
 use crate::terminal::Console;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-const DAMAGED: &str = "it is damaged; `backup verify` says where";
+const DAMAGED_REASON: &str = "it is damaged; `backup verify` says where";
 
 /// The path and the manifest of the backup that this run has written and verified.
 type NewBackup<'a> = (&'a Path, &'a Manifest);
@@ -33,8 +33,8 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
     }
 }
 
-/// Deletes the backups that are older than the latest `count` complete ones, which include `newest`. Returns the paths
-/// of the deleted backups. Deletes nothing if `newest` itself is incomplete.
+/// Deletes the backups that are older than the latest `count` complete ones, which include `newest`. Returns the
+/// paths of the deleted backups. Deletes nothing if `newest` itself is incomplete.
 pub(super) fn prune(
     console: &Console,
     newest: NewBackup<'_>,
@@ -54,7 +54,7 @@ pub(super) fn prune(
         // to another node, rather than been deleted.
         let is_needed = other.stopped_node.is_some() && !unsaved.is_empty();
         if kept_count < count || is_needed {
-            if !is_unchanged(console, &path, &other)? {
+            if !verify_retained(console, &path, &other)? {
                 continue;
             } else if kept_count >= count {
                 warn_of_uncounted(console, &path, "it has a group that the newer ones lack");
@@ -85,18 +85,18 @@ pub(super) fn prune(
 
 /// Returns whether the files of a backup that is to be retained still match their hashes, and warns if they do not.
 /// Fails if a signal interrupts the check.
-fn is_unchanged(console: &Console, path: &Path, manifest: &Manifest) -> io::Result<bool> {
+fn verify_retained(console: &Console, path: &Path, manifest: &Manifest) -> io::Result<bool> {
     let mut pacer = Pacer::new(console, None);
     pacer.catch_signals();
-    pacer.begin(format!("checking {}", path.display()), 0);
+    pacer.begin_task(format!("checking {}", path.display()), 0);
     let is_unchanged = files_of(manifest).all(|it| require_unchanged(path, it, &mut pacer).is_ok());
     pacer
-        .count(0)
+        .add_progress(0)
         .map_err(|_| io::Error::other("it was interrupted"))?;
     drop(pacer);
     // A later run may have deleted the backup in the meantime, which needs no warning.
     if !is_unchanged && path.exists() {
-        warn_of_uncounted(console, path, DAMAGED);
+        warn_of_uncounted(console, path, DAMAGED_REASON);
     }
     Ok(is_unchanged)
 }
@@ -139,7 +139,9 @@ fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if is_time(name.strip_suffix(".partial").unwrap_or(&name)) && entry.file_type()?.is_dir() {
+        if is_timestamp(name.strip_suffix(".partial").unwrap_or(&name))
+            && entry.file_type()?.is_dir()
+        {
             paths.push(entry.path());
         }
     }
@@ -176,10 +178,10 @@ fn validate_older(
         Err("it has a later time than this backup")
     } else if path.metadata().is_ok_and(|it| it.permissions().readonly()) {
         Err("it is write-protected")
-    } else if own_files(path).is_err() {
+    } else if backup_files(path).is_err() {
         Err("it has a file that no backup wrote")
     } else if !has_all_files(path, &other) {
-        Err(DAMAGED)
+        Err(DAMAGED_REASON)
     } else {
         Ok(other)
     }

@@ -9,7 +9,7 @@
 
 use super::cluster_data;
 use super::consistent_cut::{ConsistentCut, Obstacle};
-use super::group_saver::{ATTEMPTS_MAX, DELETED, GroupSaver, require_not_deleted};
+use super::group_saver::{ATTEMPTS_MAX, DELETED_REASON, GroupSaver, require_not_deleted};
 use super::manifest::{KeyLayout, Manifest, SavedKeyspace};
 use super::nodes::NodeConnections;
 use super::pacer::{AttemptError, Pacer};
@@ -136,7 +136,7 @@ fn confirmed_list(
         let node = match saver.pin() {
             Ok((node, ..)) => node,
             Err(AttemptError::Fatal(failure)) => return Err(failure),
-            Err(AttemptError::Retry(reason)) => return Err(saver.not_taken(&reason)),
+            Err(AttemptError::Retry(reason)) => return Err(saver.not_taken_failure(&reason)),
         };
         saver.release(node);
         match saver.nodes.ask(node, &KeyspaceListRequest) {
@@ -150,7 +150,7 @@ fn confirmed_list(
             Err(error) => reason = error.to_string(),
         }
     }
-    Err(saver.not_taken(&reason))
+    Err(saver.not_taken_failure(&reason))
 }
 
 impl Backup<'_, '_> {
@@ -203,7 +203,7 @@ impl Backup<'_, '_> {
         let cut = ConsistentCut::take(&mut self.nodes, &self.chosen, others, self.pacer)?;
         let mut shards = ShardConnections::default();
         shards.update_endpoints(&self.nodes);
-        cut.keep_during(shards, || {
+        cut.keep_pins_during(shards, || {
             if self.is_of_all {
                 self.require_all_listed_at(cut.pin_of(GroupId::SYSTEM).1)?;
             }
@@ -237,7 +237,7 @@ impl Backup<'_, '_> {
         // If a new keyspace has the name of a chosen keyspace, the chosen keyspace must have been deleted.
         for old in self.chosen.clone() {
             if new.iter().any(|it| it.name == old.name) {
-                self.leave_out(&old, DELETED)?;
+                self.leave_out(&old, DELETED_REASON)?;
             }
         }
         self.chosen.extend(new);
@@ -270,7 +270,7 @@ impl Backup<'_, '_> {
                             keyspace.name
                         )));
                     }
-                    self.leave_out(&keyspace, DELETED)?;
+                    self.leave_out(&keyspace, DELETED_REASON)?;
                 }
                 Err(AttemptError::Retry(reason)) => self.leave_out(&keyspace, &reason)?,
                 Err(AttemptError::Fatal(failure)) => return Err(AttemptError::Fatal(failure)),
@@ -284,9 +284,8 @@ impl Backup<'_, '_> {
     /// Fails instead if the operator has named the keyspace.
     fn leave_out(&mut self, keyspace: &Keyspace, reason: &str) -> Result<(), Failure> {
         if !self.is_of_all {
-            return Err(
-                not_taken(keyspace, reason).remedy("repeat the command without this keyspace")
-            );
+            return Err(not_taken_failure(keyspace, reason)
+                .remedy("repeat the command without this keyspace"));
         }
         if reason == BackupAnswer::BEING_RESTORED {
             require_closed(&self.nodes.globals, keyspace)?;
@@ -308,7 +307,7 @@ impl Backup<'_, '_> {
         cut: Option<&ConsistentCut>,
         (done, count): (usize, usize),
     ) -> Result<SavedKeyspace, AttemptError> {
-        let keys = self.keys_of(keyspace)?;
+        let keys = self.key_layout_of(keyspace)?;
         let mut groups = Vec::new();
         for group in keyspace.groups.iter().copied() {
             self.pacer.begin_part(done + groups.len(), count);
@@ -317,7 +316,7 @@ impl Backup<'_, '_> {
                 pacer: self.pacer,
                 keyspace: Some(keyspace),
                 group,
-                run: cut.map_or(0, ConsistentCut::run),
+                run: cut.map_or(0, ConsistentCut::attempt_id),
             };
             groups.push(match cut {
                 Some(cut) => saver.save_pinned(cut.pin_of(group), self.target)?,
@@ -340,7 +339,7 @@ impl Backup<'_, '_> {
 
     /// Returns how the keys of a keyspace are distributed over its groups. The slot map is read again only if it lacks
     /// the keyspace.
-    fn keys_of(&mut self, keyspace: &Keyspace) -> Result<KeyLayout, AttemptError> {
+    fn key_layout_of(&mut self, keyspace: &Keyspace) -> Result<KeyLayout, AttemptError> {
         let globals = &self.nodes.globals;
         let (mut endpoints, deadline) = (globals.addresses(), globals.deadline());
         let knows_it = |slots: &&SlotMap| {
@@ -354,7 +353,8 @@ impl Backup<'_, '_> {
             if let Some(known) = self.slots.as_ref().filter(knows_it) {
                 return KeyLayout::of(known.slots_of(&keyspace.name), &keyspace.groups).ok_or_else(
                     || {
-                        let failure = not_taken(keyspace, "this version cannot save its slots");
+                        let failure =
+                            not_taken_failure(keyspace, "this version cannot save its slots");
                         AttemptError::Fatal(failure.remedy("use the binary of the nodes"))
                     },
                 );
@@ -362,7 +362,7 @@ impl Backup<'_, '_> {
             require_not_deleted(globals, keyspace)?;
             endpoints.rotate_left(1);
         }
-        let failure = not_taken(keyspace, "the nodes that answer do not know it yet");
+        let failure = not_taken_failure(keyspace, "the nodes that answer do not know it yet");
         Err(AttemptError::Fatal(failure.remedy("repeat the command")))
     }
 }
@@ -376,13 +376,13 @@ fn require_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure>
         None => Ok(()),
         Some(group) => {
             let reason = format!("it is being restored, but group {group} may serve already");
-            Err(not_taken(keyspace, &reason)
+            Err(not_taken_failure(keyspace, &reason)
                 .remedy("finish the restore, or name the other keyspaces with --keyspace"))
         }
     }
 }
 
-fn not_taken(keyspace: &Keyspace, reason: &str) -> Failure {
+fn not_taken_failure(keyspace: &Keyspace, reason: &str) -> Failure {
     Failure::new(Code::BackupNotTaken)
         .with("keyspace", &keyspace.name)
         .with("reason", reason)

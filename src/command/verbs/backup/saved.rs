@@ -36,7 +36,7 @@ impl SavedGroup {
                 .with("reason", "this version cannot read the state in it")
                 .remedy("use a binary of the version that the nodes ran, or a later one")
         })?;
-        let mut count = |chunk: Vec<u8>| Ok(pacer.count(chunk.len())?);
+        let mut count = |chunk: Vec<u8>| Ok(pacer.add_progress(chunk.len())?);
         match self.read_state(directory, GroupId::new(self.group), &mut count) {
             Ok(()) => Ok(outline),
             Err(AttemptError::Fatal(failure)) => Err(failure),

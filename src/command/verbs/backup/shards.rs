@@ -35,7 +35,7 @@ struct NodeContact {
     /// The number of shards of the node. Valid whenever `lines` is not empty.
     shard_count: u16,
     /// Set after a request has timed out. The node is skipped until this deadline.
-    silent: Option<Deadline>,
+    skipped_until: Option<Deadline>,
 }
 
 impl ShardConnections {
@@ -52,7 +52,7 @@ impl ShardConnections {
                         endpoint,
                         lines: Mutex::default(),
                         shard_count: 0,
-                        silent: None,
+                        skipped_until: None,
                     },
                 );
             }
@@ -99,7 +99,7 @@ impl NodeContact {
     ) -> Vec<Reply> {
         let shard_count = match self.shard_count() {
             Ok(count) => count,
-            Err(error) => return vec![self.reply(node, groups.to_vec(), Err(error))],
+            Err(error) => return vec![self.record_reply(node, groups.to_vec(), Err(error))],
         };
         let mut by_shard: BTreeMap<ShardId, Vec<GroupId>> = BTreeMap::new();
         for group in groups {
@@ -114,7 +114,7 @@ impl NodeContact {
             .collect();
         let answers = in_parallel(&steps, |step| self.ask_shard(step));
         let both = steps.into_iter().zip(answers);
-        both.map(|(step, answer)| self.reply(node, step.groups, answer))
+        both.map(|(step, answer)| self.record_reply(node, step.groups, answer))
             .collect()
     }
 
@@ -133,11 +133,14 @@ impl NodeContact {
     }
 
     fn shard_count(&mut self) -> Result<u16, OperatorError> {
-        if self.silent.is_some_and(|until| until.left().is_some()) {
+        if self
+            .skipped_until
+            .is_some_and(|until| until.left().is_some())
+        {
             let address = self.endpoint.address.clone();
             return Err(OperatorError::TimedOut { address });
         }
-        self.silent = None;
+        self.skipped_until = None;
         if self.idle_lines().is_empty() {
             let (line, info) = self.endpoint.connect()?;
             self.idle_lines().push(line);
@@ -146,14 +149,15 @@ impl NodeContact {
         Ok(self.shard_count)
     }
 
-    fn reply(
+    fn record_reply(
         &mut self,
         node: NodeId,
         groups: Vec<GroupId>,
         answer: Result<HoldAnswer, OperatorError>,
     ) -> Reply {
         if let Err(OperatorError::TimedOut { .. }) = answer {
-            self.silent.get_or_insert(Deadline::after(SILENT_BACKOFF));
+            self.skipped_until
+                .get_or_insert(Deadline::after(SILENT_BACKOFF));
         }
         Reply {
             node,

@@ -41,7 +41,7 @@ pub(super) fn save(
             .created
             .as_ref()
             .map(|(created, _)| created.clone());
-        let stored = match StoredReplica::of(id, created, found.checkpoint()) {
+        let stored = match StoredReplica::of(id, created, found.read_checkpoint()) {
             Ok(Some(stored)) => stored,
             Ok(None) => return Ok(()),
             Err(_) => {
@@ -51,7 +51,7 @@ pub(super) fn save(
                 return Ok(());
             }
         };
-        pacer.begin(format!("{}, group {id}", stored.keyspace()), 0);
+        pacer.begin_task(format!("{}, group {id}", stored.keyspace()), 0);
         let mut saver = ReplicaSaver {
             found,
             stored: &stored,
@@ -63,7 +63,7 @@ pub(super) fn save(
             layout = saver.replay().ok().and_then(|mut it| Layout::of(it.host()));
         } else if names.is_empty() || names.iter().any(|name| name == stored.keyspace()) {
             match saver.save(target) {
-                Ok(saved) => add(&mut manifest, &stored, saved),
+                Ok(saved) => add_group(&mut manifest, &stored, saved),
                 Err(AttemptError::Fatal(failure)) => return Err(failure),
                 Err(AttemptError::Retry(reason)) => {
                     target.drop_group(id);
@@ -88,7 +88,7 @@ pub(super) fn save(
     Ok(manifest)
 }
 
-fn add(manifest: &mut Manifest, stored: &StoredReplica, saved: SavedGroup) {
+fn add_group(manifest: &mut Manifest, stored: &StoredReplica, saved: SavedGroup) {
     let (name, created) = (stored.keyspace(), stored.origin().0.number());
     let keyspaces = &mut manifest.keyspaces;
     let known = keyspaces
@@ -293,7 +293,7 @@ impl ReplicaSaver<'_, '_, '_, '_> {
                     .ok_or_else(lost)?
                     .bytes(),
             )?;
-            self.pacer.count(0)?;
+            self.pacer.add_progress(0)?;
         }
         Ok(files)
     }
@@ -301,21 +301,21 @@ impl ReplicaSaver<'_, '_, '_, '_> {
     /// Rebuilds the state machine, and applies as much of the log as can be trusted. If an entry stops the machine,
     /// only the entries before it are applied.
     fn replay(&mut self) -> Result<Replay, AttemptError> {
-        let mut last = self.found.group.salvaged_end();
+        let mut last = self.found.group.salvageable_end();
         loop {
             let (mut replay, lost) = self.rebuild()?;
             let (base, mut result) = (replay.host().applied_index(), Ok(()));
-            self.found.entries(base, last, |entry| {
+            self.found.visit_entries(base, last, |entry| {
                 replay.preview(entry);
                 true
             });
-            self.found.entries(base, last, |entry| {
+            self.found.visit_entries(base, last, |entry| {
                 result = replay
                     .apply(entry)
                     .map_err(|stopped| (entry.index(), stopped));
-                result.is_ok() && self.pacer.count(0).is_ok()
+                result.is_ok() && self.pacer.add_progress(0).is_ok()
             });
-            self.pacer.count(0)?;
+            self.pacer.add_progress(0)?;
             let Err((index, stopped)) = result else {
                 let text = |first| {
                     format!(
@@ -351,7 +351,7 @@ impl ReplicaSaver<'_, '_, '_, '_> {
                 replay.host().give_up_entry();
                 lost.push(next.index);
             }
-            self.pacer.count(0)?;
+            self.pacer.add_progress(0)?;
         }
         Ok((replay, lost))
     }

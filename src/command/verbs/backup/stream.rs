@@ -32,7 +32,7 @@ pub(super) fn is_dash(path: &Path) -> bool {
 }
 
 /// Returns whether a backup can contain a file with this name.
-pub(super) fn is_own_name(name: &str) -> bool {
+pub(super) fn is_backup_file_name(name: &str) -> bool {
     let group = name
         .strip_prefix("group-")
         .and_then(|it| it.split_once('.'));
@@ -64,7 +64,7 @@ impl InterruptibleFile {
     fn new(file: impl AsFd, pacer: &Pacer<'_>) -> io::Result<Self> {
         Ok(Self {
             file: file.as_fd().try_clone_to_owned()?.into(),
-            is_interrupted: pacer.interruption(),
+            is_interrupted: pacer.interrupt_flag(),
         })
     }
 
@@ -236,7 +236,7 @@ pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory
         Err(error) => Err(read_failure(error)),
     };
     // Check for a signal first, so that an interruption is not reported as a damaged backup.
-    pacer.count(0)?;
+    pacer.add_progress(0)?;
     Ok(BackupDirectory {
         path: unpacked?,
         _unpacked: Some(folder),
@@ -267,7 +267,7 @@ fn temp_folder_failure(error: io::Error) -> Failure {
 
 /// Stores a streamed etcd file at `path`, because such a file cannot be parsed sequentially.
 fn spool(input: impl Read, path: PathBuf, pacer: &mut Pacer<'_>) -> Result<PathBuf, Failure> {
-    pacer.begin("receiving the file of etcd".to_owned(), 0);
+    pacer.begin_task("receiving the file of etcd".to_owned(), 0);
     store(input, &path, pacer).map(|_| path)
 }
 
@@ -282,7 +282,7 @@ fn store(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Result<u64
         file.write_all(&piece[..count])
             .map_err(temp_folder_failure)?;
         bytes += count as u64;
-        pacer.count(count)?;
+        pacer.add_progress(count)?;
     }
     Ok(bytes)
 }
@@ -304,7 +304,7 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
             .unwrap_or_default();
         if entry.header().entry_type().is_dir() {
             continue;
-        } else if !is_own_name(name)
+        } else if !is_backup_file_name(name)
             && (name.ends_with("db") || path.iter().any(|it| it == "member"))
         {
             return Err(Failure::new(Code::BackupUnfit)
@@ -312,7 +312,7 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
                 .remedy(
                     "unpack it with `tar -x`, and name the snapshot or the directory of the member",
                 ));
-        } else if !is_own_name(name) || !entry.header().entry_type().is_file() {
+        } else if !is_backup_file_name(name) || !entry.header().entry_type().is_file() {
             return Err(read_failure(format!(
                 "it has {path:?}, which no backup has"
             )));
@@ -321,7 +321,7 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
         if *first_parent.get_or_insert_with(|| parent.clone()) != parent {
             return Err(several_backups_failure("it has files of several folders"));
         }
-        pacer.begin(format!("receiving {name}"), entry.size());
+        pacer.begin_task(format!("receiving {name}"), entry.size());
         if store(&mut entry, &folder.join(name), pacer)? < entry.size() {
             return Err(read_failure(format!("it is cut short in {name}")));
         }

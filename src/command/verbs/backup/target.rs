@@ -9,7 +9,7 @@
 use super::files::{Writer, write_failure};
 use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, hash_text};
 use super::pacer::Pacer;
-use super::stream::{ArchiveWriter, is_own_name};
+use super::stream::{ArchiveWriter, is_backup_file_name};
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, History};
 use std::ffi::OsString;
@@ -29,7 +29,7 @@ pub(super) struct Target {
     /// is reported before any work is done.
     parent: File,
     /// Whether the directory has been renamed to `path`.
-    is_named: bool,
+    is_renamed: bool,
     /// The archive to which finished files are sent, if the backup is a stream.
     stream: Option<ArchiveWriter>,
 }
@@ -106,7 +106,7 @@ impl Target {
             partial,
             directory,
             parent,
-            is_named: false,
+            is_renamed: false,
             stream: None,
         })
     }
@@ -181,7 +181,7 @@ impl Target {
         self.directory.sync_all().map_err(failed)?;
         // The rename fails if another backup has taken the name in the meantime.
         fs::rename(&self.partial, &self.path).map_err(failed)?;
-        self.is_named = true;
+        self.is_renamed = true;
         self.parent.sync_all().map_err(failed)
     }
 
@@ -211,7 +211,7 @@ impl Target {
 
 impl Drop for Target {
     fn drop(&mut self) {
-        if !self.is_named {
+        if !self.is_renamed {
             // Errors are ignored. The suffix `.partial` marks any remains as unfinished.
             let _ = clear(&self.partial).and_then(|()| fs::remove_dir(&self.partial));
         }
@@ -221,7 +221,7 @@ impl Drop for Target {
 /// Empties the directory that a killed command has left behind, and restricts access to its owner. Fails without
 /// changes if the directory has foreign files, may be a complete backup, or belongs to another user.
 fn reuse_leftover(path: &Path, directory: &File) -> io::Result<()> {
-    if own_files(path)?.iter().any(|name| name == MANIFEST_HASH) {
+    if backup_files(path)?.iter().any(|name| name == MANIFEST_HASH) {
         return Err(io::Error::other(
             "it exists, and may be a whole backup: rename or remove it",
         ));
@@ -236,17 +236,19 @@ fn reuse_leftover(path: &Path, directory: &File) -> io::Result<()> {
 /// Deletes all files in a directory. Fails without deleting anything if the directory contains something that no backup
 /// writes.
 pub(super) fn clear(directory: &Path) -> io::Result<()> {
-    own_files(directory)?
+    backup_files(directory)?
         .iter()
         .try_for_each(|name| fs::remove_file(directory.join(name)))
 }
 
 /// Returns the names of the files in a directory. Fails if the directory contains something that no backup writes.
-pub(super) fn own_files(directory: &Path) -> io::Result<Vec<OsString>> {
+pub(super) fn backup_files(directory: &Path) -> io::Result<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        if !entry.file_type()?.is_file() || !entry.file_name().to_str().is_some_and(is_own_name) {
+        if !entry.file_type()?.is_file()
+            || !entry.file_name().to_str().is_some_and(is_backup_file_name)
+        {
             return Err(io::Error::other(
                 "it exists, and has files that no backup wrote",
             ));

@@ -33,7 +33,7 @@ impl Verify {
             .collect();
         for (done, (keyspace, group)) in groups.iter().enumerate() {
             pacer.begin_part(done, groups.len());
-            pacer.begin(format!("checking {keyspace}, group {}", group.group), 0);
+            pacer.begin_task(format!("checking {keyspace}, group {}", group.group), 0);
             group
                 .check(directory, &mut pacer)
                 .map_err(|it| it.with("keyspace", keyspace))?;

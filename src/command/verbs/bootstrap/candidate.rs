@@ -26,7 +26,7 @@ pub(super) struct Candidate<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) info: NodeInfo,
     /// The newest rules (cluster version) that the node's binary supports.
-    pub(super) newest: Rules,
+    pub(super) newest_rules_known: Rules,
     line: Mutex<Line>,
 }
 
@@ -41,13 +41,13 @@ impl<'a> Candidate<'a> {
         let failure =
             |error| with_addresses(operator_failure(error, AddressSource::NodesOption), &name);
         let info = ask_with_retries(&mut line, &NodeInfoRequest, deadline).map_err(failure)?;
-        let newest = newest_rules(&name, deadline).map_err(failure)?;
+        let newest_rules_known = newest_rules(&name, deadline).map_err(failure)?;
         require_one_node(&name, &info)?;
         let line = Mutex::new(line);
         Ok(Self {
             endpoint,
             info,
-            newest,
+            newest_rules_known,
             line,
         })
     }

@@ -23,7 +23,7 @@ use std::time::Duration;
 /// How long to wait for the cluster map of the foreign node, which lists the nodes of its cluster.
 const MAP_TIMEOUT: Duration = Duration::from_secs(3);
 
-const OTHER_NODES: &str = "for another cluster, name nodes that belong to none";
+const OTHER_NODES_REMEDY: &str = "for another cluster, name nodes that belong to none";
 
 /// A listed node that belongs to another cluster, with the id and the name of that cluster.
 pub(super) struct ForeignNode<'a> {
@@ -58,7 +58,7 @@ pub(super) fn conflict(
             None => failure
                 .remedy(status_remedy(foreign.endpoint))
                 .remedy("to complete it, repeat the first attempt: the same name, nodes and order")
-                .remedy(OTHER_NODES),
+                .remedy(OTHER_NODES_REMEDY),
         };
     }
     let names = holders.join(" ");
@@ -131,7 +131,7 @@ fn advise(
             "to complete that cluster: margay bootstrap --name {name} --nodes {}",
             first.join(",")
         ))
-        .remedy(OTHER_NODES)
+        .remedy(OTHER_NODES_REMEDY)
 }
 
 fn status_remedy(endpoint: &Endpoint) -> String {

@@ -25,7 +25,8 @@ use std::time::Duration;
 
 /// How far in the future `cluster.found_until` may be. Without a limit, the permission to found could be permanent.
 pub(in crate::verbs) const AHEAD_SECONDS_MAX: u64 = 24 * 60 * 60;
-pub(in crate::verbs) const FAR_AHEAD: &str = "`cluster.found_until` is more than a day ahead";
+pub(in crate::verbs) const FAR_AHEAD_REASON: &str =
+    "`cluster.found_until` is more than a day ahead";
 /// The timeout of a step that asks all nodes in parallel. Such a step takes at most seven round trips, with TLS.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The additional timeout per node for reserving and forming the nodes. Each of these two steps takes one round trip
@@ -41,7 +42,7 @@ pub(in crate::verbs) fn require_founding_open(
 ) -> Result<(), &'static str> {
     let until_seconds = until_seconds.ok_or("`cluster.found_until` is not set")?;
     match until_seconds > margay_tls::unix_seconds() {
-        _ if is_far_ahead(until_seconds) => Err(FAR_AHEAD),
+        _ if is_far_ahead(until_seconds) => Err(FAR_AHEAD_REASON),
         true => Ok(()),
         false => Err("`cluster.found_until` has passed"),
     }

@@ -272,7 +272,10 @@ fn claim_and_form(
 /// Chooses the rules (the cluster version) of the new cluster: the newest that this binary and all nodes support. If
 /// some nodes already belong to an unfinished attempt, returns the rules of that attempt instead.
 fn rules_for(candidates: &[Candidate<'_>], genesis: &Genesis) -> Rules {
-    let all_know = candidates.iter().map(|candidate| candidate.newest).min();
+    let all_know = candidates
+        .iter()
+        .map(|candidate| candidate.newest_rules_known)
+        .min();
     let all_know = all_know.unwrap_or(Rules::FIRST).min(Rules::NEWEST);
     let is_under_way = |rules: &Rules| {
         let cluster = genesis.clone().with_rules(*rules).cluster_id();

@@ -154,7 +154,7 @@ impl Query {
             .read_encoded(operation.id(), &bytes, level);
         let reply = reply.map_err(|error| connection.failure(error))?;
         let output = connection
-            .complete(operation, &bytes, reply.bytes)
+            .complete_output(operation, &bytes, reply.bytes)
             .map_err(refused::because)?;
         let output = connection.description.output_json(operation, &output);
         let output = output.map_err(refused::because)?;

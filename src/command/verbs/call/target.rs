@@ -2,7 +2,7 @@
 //! encoding of the group's state machine.
 
 use crate::cluster::{call_failure, flaws_of, keyspaces, machine_trouble, with_stop_reason};
-use crate::terminal::{ByteFormat, Console, Globals, argument_value, refused, text_of};
+use crate::terminal::{ByteFormat, Console, Globals, argument_value, decode_text, refused};
 use clap::Args;
 use futures_util::FutureExt;
 use margay_client::encoded::{AnyMachine, Until};
@@ -142,7 +142,7 @@ impl Connection {
             | Fate::UnderWay(_)
             | Fate::Unknown(_)) => fate.into_result().map_err(|error| self.failure(error))?,
         };
-        let output = self.complete(operation, &bytes, done.output.bytes);
+        let output = self.complete_output(operation, &bytes, done.output.bytes);
         let output = output.map_err(|it| no_output(format!("applied, but {it}")))?;
         let output = self.description.output_json(operation, &output);
         let output = output.map_err(|it| no_output(format!("applied, but {it}")))?;
@@ -151,7 +151,7 @@ impl Connection {
 
     /// Returns the full output of an operation. A built-in machine may omit large queue items or truncate long values
     /// in an output, and this function fetches them with further queries.
-    pub(super) fn complete(
+    pub(super) fn complete_output(
         &self,
         operation: &Operation,
         input: &[u8],
@@ -210,7 +210,7 @@ pub(super) fn read_input(argument: Option<&str>) -> Result<Value, Failure> {
         None => margay_json::parse(argument.as_bytes()),
         Some(Err(failure)) => return Err(failure),
         Some(Ok(None)) => Err(Mistake::new("it is too long for any command")),
-        Some(Ok(Some(bytes))) => text_of(&bytes)
+        Some(Ok(Some(bytes))) => decode_text(&bytes)
             .ok_or_else(|| Mistake::new("it is not text"))
             .and_then(|text| margay_json::parse(text.as_bytes())),
     };

@@ -22,7 +22,7 @@ use clap::Args;
 use margay_engine::codes::{Code, Exit, program};
 use margay_node::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
 use margay_node::runtime::HostCores;
-use margay_node::runtime::resource_limits::{descriptor_shares_reserving, process_limits};
+use margay_node::runtime::resource_limits::{descriptor_shares_reserving, raise_limits};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -69,7 +69,7 @@ impl CheckConfig {
         let local_problems = found.iter().flat_map(|it| {
             let certificates = certificates::problems(it, &layers);
             // After a certificate problem, skip the check of the proxies, which would report the same file again.
-            let services = services(it, &layers).filter(|_| certificates.is_empty());
+            let services = services_problem(it, &layers).filter(|_| certificates.is_empty());
             local_problem(it, &layers)
                 .into_iter()
                 .chain(certificates)
@@ -130,7 +130,7 @@ fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
         Err(failure) => {
             let details = (
                 failure.facts_line(),
-                failure.advice().map(ToOwned::to_owned),
+                failure.first_remedy().map(ToOwned::to_owned),
             );
             return problem(DATA, failure.code(), details);
         }
@@ -140,7 +140,7 @@ fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     let (code, details) = match placed {
         Err(error) => (error.code, (error.reason, Some(error.remedy))),
         Ok(placed) => {
-            let (limits, reserved) = (process_limits(), config.http_descriptors());
+            let (limits, reserved) = (raise_limits(), config.http_descriptors());
             let refused = descriptor_shares_reserving(limits, placed.len(), reserved).err()?;
             (refused.code(), (refused.to_string(), None))
         }
@@ -150,7 +150,7 @@ fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
 
 /// Returns the problem, if any, that would keep the node from forming its cluster from its settings, or from starting
 /// its etcd proxy or JSON proxy.
-fn services(config: &Config, layers: &Layers) -> Option<Problem> {
+fn services_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     let failure = Services::plan(config)
         .and_then(|it| it.check_certificates())
         .err()?;
@@ -212,7 +212,7 @@ fn row(problem: &Problem) -> Row {
 /// Formats a table with one row for each problem, followed by a line with their count.
 fn text(problems: &[Problem]) -> String {
     if problems.is_empty() {
-        return program::commands(&format!(
+        return program::rename_commands(&format!(
             "good: nothing is wrong with the {} settings; `margay config show --sources` lists them",
             SETTINGS.len()
         ));
@@ -226,7 +226,7 @@ fn text(problems: &[Problem]) -> String {
         ]
     });
     let codes: BTreeSet<Code> = problems.iter().map(|problem| problem.code).collect();
-    let explained: Vec<String> = codes.iter().map(explained).collect();
+    let explained: Vec<String> = codes.iter().map(explain_command).collect();
     let count = match problems.len() {
         1 => "1 problem".to_owned(),
         count => format!("{count} problems"),
@@ -238,8 +238,8 @@ fn text(problems: &[Problem]) -> String {
     )
 }
 
-fn explained(code: &Code) -> String {
-    program::commands(&format!("margay explain {code}"))
+fn explain_command(code: &Code) -> String {
+    program::rename_commands(&format!("margay explain {code}"))
 }
 
 /// Returns where the problem is: a line of a file, an environment variable, a flag, or else a whole file or profile.

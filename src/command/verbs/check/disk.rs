@@ -3,7 +3,7 @@
 
 use super::report::{EXIT_CODES, Report};
 use super::this_host::{profile, this_host};
-use crate::local::data_directory::failed;
+use crate::local::data_directory::io_failure;
 use crate::local::runtime_failure;
 use crate::local::settings::{self, SettingOptions};
 use crate::terminal::{Console, Globals, Outcome};
@@ -37,12 +37,12 @@ struct DiskReport {
     report: Report,
     probe: Option<ProbeReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    measured: Option<Limits>,
+    measured: Option<Throughput>,
 }
 
 /// The disk's throughput per second, as found by `--measure`.
 #[derive(Serialize)]
-struct Limits {
+struct Throughput {
     iops: u64,
     bandwidth_bytes: u64,
 }
@@ -73,11 +73,11 @@ impl CheckDisk {
         let disk = host.disk_probe.insert(disk);
         let measured = self
             .measure
-            .then(|| Limits::measure(&config.data, disk))
+            .then(|| Throughput::measure(&config.data, disk))
             .transpose()?;
         let report = Report::new(&host, profile(&mut layers), Fact::is_of_disk);
         let exit = report.exit();
-        let probe = host.timed_probe().ok().map(ProbeReport::new);
+        let probe = host.probe_results().ok().map(ProbeReport::new);
         console.result(
             &DiskReport {
                 report,
@@ -88,7 +88,7 @@ impl CheckDisk {
                 let parts = [
                     it.probe.as_ref().map(ProbeReport::text),
                     Some(it.report.text()),
-                    it.measured.as_ref().map(Limits::text),
+                    it.measured.as_ref().map(Throughput::text),
                 ];
                 parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
             },
@@ -109,7 +109,7 @@ fn temporary_folder(directory: &Path) -> Result<TempDir, Failure> {
     let folder = tempfile::Builder::new()
         .prefix("margay-check-")
         .tempdir_in(directory);
-    let folder = folder.map_err(|error| failed(directory, &error))?;
+    let folder = folder.map_err(|error| io_failure(directory, &error))?;
     copy_on_write::turn_off(folder.path());
     Ok(folder)
 }
@@ -149,7 +149,7 @@ impl ProbeReport {
     }
 }
 
-impl Limits {
+impl Throughput {
     fn measure(directory: &Path, disk: &DiskFacts) -> Result<Self, Failure> {
         // The measurement would stall a running node, and the node's own writes would be missing from the result.
         if let Ok(Some(process)) = DirectoryLock::holder_of(directory) {
@@ -161,7 +161,7 @@ impl Limits {
         let prepared = Measurement::prepare(temporary_folder(directory)?.path(), disk);
         let limits = prepared
             .and_then(Measurement::run)
-            .map_err(|error| failed(directory, &error))?;
+            .map_err(|error| io_failure(directory, &error))?;
         Ok(Self {
             iops: limits.iops,
             bandwidth_bytes: limits.bytes_per_second,

@@ -67,7 +67,7 @@ fn script(report: &Report) -> String {
         "#!/bin/sh".to_owned(),
         comment(&report.summary()),
         comment("Read this, then run it as root. What it changes lasts until the next boot."),
-        comment(&margay_engine::codes::program::commands(
+        comment(&margay_engine::codes::program::rename_commands(
             "`margay generate systemd --tune` prints a unit that does it at each boot.",
         )),
         "set -eu".to_owned(),

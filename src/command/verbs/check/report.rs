@@ -23,13 +23,13 @@ pub(super) struct Report {
     /// The cores that shards may run on.
     cores: Vec<usize>,
     pub(super) checks: Vec<Row>,
-    proof: Option<Proof>,
+    proof: Option<Benchmark>,
 }
 
 /// The benchmark with which the operator can measure the profile's effect: the command to run with and without the
 /// profile, and the results to compare.
 #[derive(Serialize)]
-struct Proof {
+struct Benchmark {
     run: String,
     compare: Option<String>,
 }
@@ -76,7 +76,10 @@ impl Report {
             directory: host.directory.as_ref().map(|it| it.display().to_string()),
             cores: host.cores.clone(),
             checks,
-            proof: profile.proof_run.clone().map(|run| Proof { run, compare }),
+            proof: profile
+                .proof_run
+                .clone()
+                .map(|run| Benchmark { run, compare }),
         }
     }
 
@@ -106,7 +109,7 @@ impl Report {
         if !notes.is_empty() {
             parts.push(columns(notes.into_iter()));
         }
-        if let Some(Proof { run, compare }) = &self.proof {
+        if let Some(Benchmark { run, compare }) = &self.proof {
             let compare = compare.as_deref().unwrap_or("the figures");
             parts.push(format!(
                 "with and without the profile, compare {compare}:\n  {run}"

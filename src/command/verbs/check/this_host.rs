@@ -2,7 +2,7 @@
 //! settings would use on this host.
 
 use crate::local::capacity::ShardPlan;
-use crate::local::data_directory::{failed, has_manifest};
+use crate::local::data_directory::{has_manifest, io_failure};
 use crate::local::identity::{self, fixed_shard_count};
 use margay_engine::codes::Failure;
 use margay_node::config::{Config, DirectIo, Driver, Fact, Layers, Profile};
@@ -27,7 +27,7 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Inspecte
         ShardPlacement::Core(core) => Some(*core),
         ShardPlacement::Anywhere => None,
     });
-    let directory = data.map(|data| nearest_folder(data).map_err(|error| failed(data, &error)));
+    let directory = data.map(|data| nearest_folder(data).map_err(|error| io_failure(data, &error)));
     let required = [
         (config.driver == Driver::Uring).then_some(Fact::IoUring),
         (config.direct_io == DirectIo::On).then_some(Fact::DirectIo),

@@ -115,7 +115,7 @@ fn ask(
 ) -> Result<Vec<(String, u64)>, Failure> {
     let mut request = SettingsRequest::default();
     request.put = put;
-    changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))
+    changes::ask(globals, &request)?.map_err(|refusal| changes::change_failure(&refusal, None))
 }
 
 fn print(console: &Console, settings: Vec<Row>, dry_run: bool) {
@@ -153,7 +153,7 @@ impl Set {
             Value::TimeMs(time_ms) => setting.words.is_empty().then_some(*time_ms),
             Value::Keyword(keyword) => setting.value_of(keyword),
         };
-        let value = value.ok_or_else(|| changes::refused(&setting.out_of_range(), None))?;
+        let value = value.ok_or_else(|| changes::change_failure(&setting.out_of_range(), None))?;
         self.named.put(console, globals, Some(value))
     }
 }
@@ -165,7 +165,7 @@ impl Unset {
 
     fn put(&self, console: &Console, globals: &Globals, value: Option<u64>) -> Result<(), Failure> {
         let checked = self.setting.check(value);
-        checked.map_err(|refusal| changes::refused(&refusal, None))?;
+        checked.map_err(|refusal| changes::change_failure(&refusal, None))?;
         let put = (self.setting.name.to_owned(), value);
         ask(globals, Some(put).filter(|_| !self.dry_run))?;
         print(console, vec![Row::new(self.setting, value)], self.dry_run);

@@ -12,7 +12,7 @@
 //! A folder that is not empty and has no `dev.json` belongs to something else, so `dev` refuses to change it.
 
 use super::super::format::{format, random_incarnation};
-use crate::local::data_directory::{failed, require_empty, require_formatted};
+use crate::local::data_directory::{io_failure, require_empty, require_formatted};
 use crate::local::{identity, runtime_failure};
 use crate::terminal::counted;
 use margay_engine::codes::{Code, Failure};
@@ -129,7 +129,9 @@ impl DevFolder {
         };
         Ok(Self {
             // The nodes' arguments must not depend on the working directory.
-            path: path.canonicalize().map_err(|error| failed(&path, &error))?,
+            path: path
+                .canonicalize()
+                .map_err(|error| io_failure(&path, &error))?,
             plan,
             state,
             listen: options.listen,
@@ -260,7 +262,7 @@ impl Plan {
     fn write(&self, path: &Path) -> Result<(), Failure> {
         let file = path.join(PLAN_FILE);
         let text = serde_json::to_string(self).expect("a plan has keys of text");
-        fs::write(&file, text).map_err(|error| failed(&file, &error))
+        fs::write(&file, text).map_err(|error| io_failure(&file, &error))
     }
 }
 
@@ -276,7 +278,7 @@ fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
     let text = match fs::read_to_string(&file) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(failed(&file, &error)),
+        Err(error) => return Err(io_failure(&file, &error)),
     };
     let malformed = |reason: &dyn Display| {
         Failure::new(Code::FileMalformed)
@@ -303,7 +305,7 @@ fn temporary(kept: TempFolderPolicy) -> Result<TempDir, Failure> {
         .prefix("margay-dev-")
         .disable_cleanup(kept == TempFolderPolicy::Kept)
         .tempdir()
-        .map_err(|error| failed(&std::env::temp_dir(), &error))
+        .map_err(|error| io_failure(&std::env::temp_dir(), &error))
 }
 
 fn port_refused(spec: &DevNodeSpec, state: FolderState, error: &io::Error) -> Failure {

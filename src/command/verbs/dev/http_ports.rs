@@ -5,18 +5,20 @@ use margay_node::runtime::listen;
 use std::net::{Ipv4Addr, SocketAddr};
 
 /// The difference between a node's default HTTP port (7480) and its default main port (7400).
-const DISTANCE: u16 = 80;
+const HTTP_PORT_OFFSET: u16 = 80;
 
 /// Assigns an HTTP port to each node, counting up from `first`. Without `first`, the count starts at the first node's
-/// main port plus `DISTANCE`, and skips ports that are in use.
+/// main port plus `HTTP_PORT_OFFSET`, and skips ports that are in use.
 pub(super) fn assign(specs: &mut [DevNodeSpec], first: Option<u16>) {
     let own: Vec<u16> = specs.iter().map(|spec| spec.address.port()).collect();
-    let usual = own.first().and_then(|port| port.checked_add(DISTANCE));
+    let usual = own
+        .first()
+        .and_then(|port| port.checked_add(HTTP_PORT_OFFSET));
     let ip = specs.first().and_then(|spec| spec.listen);
     let is_free = |address: &SocketAddr| {
         !own.contains(&address.port()) && listen(listen_address(*address, ip)).is_ok()
     };
-    let mut addresses = (first.or(usual).unwrap_or(7400 + DISTANCE)..=u16::MAX)
+    let mut addresses = (first.or(usual).unwrap_or(7400 + HTTP_PORT_OFFSET)..=u16::MAX)
         .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
         .filter(|address| first.is_some() || is_free(address));
     for spec in specs {
@@ -34,7 +36,7 @@ mod tests {
         let taken = taken.local_addr().unwrap();
         let mut specs = [DevNodeSpec {
             name: "n1".to_owned(),
-            address: SocketAddr::new(taken.ip(), taken.port() - DISTANCE),
+            address: SocketAddr::new(taken.ip(), taken.port() - HTTP_PORT_OFFSET),
             http: None,
             listen: None,
             data: "n1".into(),

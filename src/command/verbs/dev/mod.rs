@@ -452,7 +452,7 @@ fn watch(console: &Console, signals: &Signals, nodes: &mut DevNodes) -> Outcome 
             console.print_failure(&failure);
             exit = failure.exit();
         }
-        if !nodes.any_runs() {
+        if !nodes.is_any_running() {
             console.note("no node is running any more");
             break;
         }
@@ -479,7 +479,7 @@ fn farewell(folder: &DevFolder, more: &str) -> String {
     if folder.is_removed() {
         format!("all nodes stopped; {path} removed")
     } else {
-        program::commands(&format!(
+        program::rename_commands(&format!(
             "all nodes stopped; margay dev --data {path}{more}   starts the same cluster again"
         ))
     }

@@ -5,7 +5,7 @@
 //! kernel kills them.
 
 use super::folder::{DevNodeSpec, listen_address};
-use crate::local::data_directory::failed;
+use crate::local::data_directory::io_failure;
 use crate::local::parent;
 use crate::terminal::Globals;
 use crate::terminal::shell_word::quoted;
@@ -88,7 +88,7 @@ impl DevNodes {
     }
 
     /// Returns whether any node process has not been reaped yet.
-    pub(super) fn any_runs(&self) -> bool {
+    pub(super) fn is_any_running(&self) -> bool {
         self.0.iter().any(|node| node.child.is_some())
     }
 
@@ -116,13 +116,13 @@ impl DevNodes {
         }
         let deadline = Deadline::after(STOP_TIMEOUT);
         let mut outcome = Ok(());
-        while self.any_runs() {
+        while self.is_any_running() {
             for node in &mut self.0 {
                 if let Some(status) = node.take_ended().filter(|status| !is_clean_exit(*status)) {
                     outcome = outcome.and(Err(node.exit_failure(status)));
                 }
             }
-            if !self.any_runs() {
+            if !self.is_any_running() {
                 break;
             }
             if signals.wait_timeout(PAUSE).unwrap_or(true) {
@@ -217,9 +217,9 @@ fn run_arguments(spec: &DevNodeSpec) -> Vec<String> {
 }
 
 fn spawn(spec: &DevNodeSpec, globals: &Globals) -> Result<Child, Failure> {
-    let log = open_log(&spec.log).map_err(|error| failed(&spec.log, &error))?;
+    let log = open_log(&spec.log).map_err(|error| io_failure(&spec.log, &error))?;
     let start = || -> io::Result<Child> {
-        let mut command = parent::own_program(&[])?;
+        let mut command = parent::child_command(&[])?;
         command.args(run_arguments(spec));
         if let Some(config) = &globals.config {
             command.arg("--config").arg(config);
@@ -300,7 +300,7 @@ mod tests {
             assert!(text.contains(words), "{words:?} is missing: {text}");
         }
         assert!(!text.contains("line 1\n"), "only the last lines: {text}");
-        assert!(nodes.take_ended().is_empty() && !nodes.any_runs());
+        assert!(nodes.take_ended().is_empty() && !nodes.is_any_running());
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(super) fn machines(catalog: &Catalog) -> Vec<&'static str> {
 }
 
 /// Returns example command lines that create keyspaces for the custom machines without a description.
-pub(super) fn creations(catalog: &Catalog) -> impl Iterator<Item = String> {
+pub(super) fn create_examples(catalog: &Catalog) -> impl Iterator<Item = String> {
     let others = catalog
         .names()
         .filter(|it| catalog.is_own(it) && catalog.get(it).is_none());
@@ -25,7 +25,7 @@ pub(super) fn creations(catalog: &Catalog) -> impl Iterator<Item = String> {
 
 /// Returns example command lines that call the first command and the first query of a machine, and that show the
 /// machine. Returns no lines if the machine is not described.
-pub(super) fn calls(catalog: &Catalog, name: &str) -> Vec<String> {
+pub(super) fn call_examples(catalog: &Catalog, name: &str) -> Vec<String> {
     let Some(description) = catalog.get(name) else {
         return Vec::new();
     };

@@ -88,9 +88,9 @@ pub(super) fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> St
         report
             .own
             .iter()
-            .flat_map(|it| own_machines::calls(catalog, it)),
+            .flat_map(|it| own_machines::call_examples(catalog, it)),
     );
-    lines.extend(own_machines::creations(catalog));
+    lines.extend(own_machines::create_examples(catalog));
     if let Some(keyspace) = report.demo.or(report.keyspace) {
         lines.push(format!("  margay kv put {keyspace} greeting hello"));
         lines.push(format!("  margay kv get {keyspace} greeting"));

@@ -12,7 +12,7 @@ mod quota;
 pub(super) mod store;
 
 use super::door_start::connect_when_ready;
-use crate::cluster::{caller_roles, client_failure};
+use crate::cluster::{client_failure, follow_roles};
 use crate::local::parent_node::ParentNodeOption;
 use crate::local::{door, heartbeat, logging};
 use crate::terminal::{Console, Globals, Outcome, version};
@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 /// The largest write is the door's memory budget divided by this number. Large requests may use half of the budget, and
 /// a JSON request takes four times its size in memory.
-const WRITE_SHARE: usize = 8;
+const WRITE_DIVISOR: usize = 8;
 
 /// Serve the API of etcd from a keyspace, until told to stop
 #[derive(Args, Debug)]
@@ -58,7 +58,7 @@ impl Etcd {
         globals: &Globals,
         catalog: &Catalog,
     ) -> Outcome {
-        let should_stop = door::stop_signal()?;
+        let should_stop = door::block_stop_signals()?;
         self.options.retention()?;
         let [mut listeners, for_metrics] = self.options.bind()?;
         let (listener, address) = listeners.remove(0);
@@ -110,7 +110,8 @@ fn warn_of_variables() {
     let names = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     let names = Vec::from_iter(names.filter(is_setting)).join(" ");
     if !names.is_empty() {
-        let advice = program::commands("`margay generate config --from-etcd FILE` translates them");
+        let advice =
+            program::rename_commands("`margay generate config --from-etcd FILE` translates them");
         tracing::warn!(code = %Code::DoubtfulValue, "these variables of etcd are ignored: {names}; {advice}");
     }
 }
@@ -128,7 +129,7 @@ pub(super) fn open(
     if store::provide(globals, keyspace, !options.no_create)? {
         tracing::info!(keyspace, machine = store::MACHINE, "created the keyspace");
     }
-    let write_bytes = budget.bytes() / WRITE_SHARE;
+    let write_bytes = budget.bytes() / WRITE_DIVISOR;
     if options
         .max_request_bytes
         .is_some_and(|it| it as usize > write_bytes)
@@ -141,7 +142,7 @@ pub(super) fn open(
     let roles = options
         .admission
         .caller_roles
-        .then(|| caller_roles(globals))
+        .then(|| follow_roles(globals))
         .transpose()?;
     let (cluster, endpoints) = globals.addresses_for_client();
     let deadline = globals.deadline();

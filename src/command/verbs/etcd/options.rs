@@ -168,7 +168,7 @@ impl DoorOptions {
 
     /// Converts the given options back into command-line arguments. Leaves out `--listen` and the options in
     /// `admission`, which the JSON gateway has too, and the hidden `--node`.
-    pub(crate) fn words(&self) -> Vec<String> {
+    pub(crate) fn arguments(&self) -> Vec<String> {
         let interval = self.progress_interval.map(humantime::format_duration);
         let advertise = Some(self.advertise.join(",")).filter(|it| !it.is_empty());
         let metrics = self.listen_metrics.iter().map(ToString::to_string);

@@ -17,7 +17,7 @@ use margay_wire::admin::{
 /// The built-in state machine that implements etcd's data model.
 pub(super) const MACHINE: &str = "kv";
 /// The number of replicas that a node gives a new store, if the cluster has at least that many nodes.
-const REPLICAS_MAX: u16 = 5;
+const REPLICAS_IF_LARGE: u16 = 5;
 
 /// Ensures that the keyspace of a standalone door exists. Returns whether this call has created it.
 ///
@@ -85,8 +85,8 @@ pub(in crate::verbs) fn provide_for_node(
         return Err(missing("this node does not know of it yet"));
     }
     // An operator who runs five etcd members expects to survive the loss of two. 0 selects the default count.
-    let replicas = if map.nodes.len() >= usize::from(REPLICAS_MAX) {
-        REPLICAS_MAX
+    let replicas = if map.nodes.len() >= usize::from(REPLICAS_IF_LARGE) {
+        REPLICAS_IF_LARGE
     } else {
         0
     };

@@ -66,14 +66,18 @@ impl Alerts {
     pub(super) fn execute(&self, console: &Console) -> Outcome {
         // A JSON string literal is also a valid string in PromQL and in YAML.
         let job = format!("job={}", json!(self.job));
-        let alerts = failures(&job).into_iter().chain(warnings(&job));
+        let alerts = failure_alerts(&job).into_iter().chain(warning_alerts(&job));
         let named = |job: &String| format!("job={}", json!(job));
-        let alerts = alerts.chain(backups(&job, self.backup_age.as_secs()));
-        let alerts = alerts.chain(self.etcd_job.iter().flat_map(|it| doors(&named(it))));
-        let alerts = alerts.chain(self.gateway_job.iter().flat_map(|it| gateways(&named(it))));
+        let alerts = alerts.chain(backup_alerts(&job, self.backup_age.as_secs()));
+        let alerts = alerts.chain(self.etcd_job.iter().flat_map(|it| door_alerts(&named(it))));
+        let alerts = alerts.chain(
+            self.gateway_job
+                .iter()
+                .flat_map(|it| gateway_alerts(&named(it))),
+        );
         let rules: Vec<Value> = alerts.map(|alert| self.rule(&alert)).collect();
         let file = json!({ "groups": [{ "name": self.job, "rules": rules }] });
-        console.bare_result(&file, |_| yaml(&self.job, &rules));
+        console.print_bare_result(&file, |_| yaml(&self.job, &rules));
         Ok(Exit::Done)
     }
 
@@ -96,7 +100,7 @@ impl Alerts {
 }
 
 /// Returns the alerts for nodes and groups that are already failing.
-fn failures(job: &str) -> Vec<Alert> {
+fn failure_alerts(job: &str) -> Vec<Alert> {
     let of = |metric: &Metric| format!("{}{{{job}}}", metric.name);
     let reasons = table::REASONS.name;
     let urgent = table::URGENT_REASONS.map(|code| code.to_string()).join("|");
@@ -129,7 +133,7 @@ fn failures(job: &str) -> Vec<Alert> {
 }
 
 /// Returns the alerts for slowness, and for conditions that will lead to a failure.
-fn warnings(job: &str) -> Vec<Alert> {
+fn warning_alerts(job: &str) -> Vec<Alert> {
     let of = |metric: &Metric| format!("{}{{{job}}}", metric.name);
     let p99 = |metric: &Metric| {
         let name = metric.name;
@@ -176,7 +180,7 @@ fn warnings(job: &str) -> Vec<Alert> {
 
 /// Returns the alerts for old and missing backups. `age_seconds` is the greatest acceptable age of a backup. It is also
 /// how long a keyspace may go without its first backup.
-fn backups(job: &str, age_seconds: u64) -> Vec<Alert> {
+fn backup_alerts(job: &str, age_seconds: u64) -> Vec<Alert> {
     let taken = format!("max by (job, keyspace) ({}{{{job}}})", table::BACKUP.name);
     alerts! {
         "BackupOld", warning, 5, "The last backup of keyspace {{ $labels.keyspace }} is too old",
@@ -189,7 +193,7 @@ fn backups(job: &str, age_seconds: u64) -> Vec<Alert> {
 }
 
 /// Returns the alerts for gateways (JSON proxies).
-fn gateways(job: &str) -> Vec<Alert> {
+fn gateway_alerts(job: &str) -> Vec<Alert> {
     alerts! {
         "GatewayDown", critical, 1, "The gateway {{ $labels.instance }} does not answer, or reaches no node",
             "See `margay health`, and the log of the gateway.",
@@ -201,7 +205,7 @@ fn gateways(job: &str) -> Vec<Alert> {
 }
 
 /// Returns the alerts for doors (etcd proxies), and for the keyspace that stores their data.
-fn doors(job: &str) -> Vec<Alert> {
+fn door_alerts(job: &str) -> Vec<Alert> {
     let of = |name: &str| format!("margay_etcd_{name}{{{job}}}");
     let calls = |codes: &str| {
         format!("sum by (job, instance) (rate(grpc_server_handled_total{{{job}{codes}}}[5m]))")

@@ -38,7 +38,7 @@ impl Dashboard {
             "templating": { "list": variables() },
             "panels": panels(),
         });
-        console.bare_result(&dashboard, |dashboard| format!("{dashboard:#}"));
+        console.print_bare_result(&dashboard, |dashboard| format!("{dashboard:#}"));
         Ok(Exit::Done)
     }
 }

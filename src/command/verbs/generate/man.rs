@@ -16,7 +16,7 @@ pub(super) struct Man {
 impl Man {
     /// Returns the program's main page. With `--to`, writes all pages instead, and returns a line that says where they
     /// are.
-    pub(super) fn text(&self, definitions: Command) -> Result<String, Failure> {
+    pub(super) fn render_or_write(&self, definitions: Command) -> Result<String, Failure> {
         let Some(folder) = &self.to else {
             let mut page = Vec::new();
             let rendered = clap_mangen::Man::new(definitions).render(&mut page);

@@ -70,8 +70,8 @@ impl Generate {
             GenerateVerb::Dashboard(dashboard) => return dashboard.execute(console),
             GenerateVerb::Seccomp => return seccomp::execute(console),
             GenerateVerb::Completion(completion) => completion.text(named()),
-            GenerateVerb::Man(man) => man.text(named())?,
-            GenerateVerb::Project(project) => project.text()?,
+            GenerateVerb::Man(man) => man.render_or_write(named())?,
+            GenerateVerb::Project(project) => project.write_project()?,
         };
         console.result(&Report { text }, |it| it.text.trim_end().to_owned());
         Ok(Exit::Done)

@@ -27,7 +27,7 @@ const FILES: [(&str, &str); 8] = files![
 
 /// The names that a project cannot have: those of its dependencies and other programs, and those that Rust or Cargo
 /// reserve.
-const TAKEN: &str = "margay margay_client margay_json margay_machine schemars serde tokio visit visit_async \
+const RESERVED_NAMES: &str = "margay margay_client margay_json margay_machine schemars serde tokio visit visit_async \
     application std core alloc test build deps examples incremental abstract as async await become box break const \
     continue crate do dyn else enum extern false final fn for gen if impl in let loop macro match mod move mut \
     override priv pub ref return self static struct super trait true try type typeof unsafe unsized use virtual \
@@ -50,7 +50,7 @@ pub(super) struct Project {
 
 impl Project {
     /// Writes the project's files, and returns instructions for the next steps.
-    pub(super) fn text(&self) -> Result<String, Failure> {
+    pub(super) fn write_project(&self) -> Result<String, Failure> {
         let source = self.source.chosen()?;
         let folder = self.to.clone().unwrap_or_else(|| self.name.clone().into());
         if fs::read_dir(&folder).is_ok_and(|mut files| files.next().is_some()) {
@@ -58,7 +58,8 @@ impl Project {
                 .with("directory", folder.display())
                 .remedy("take another name, or another folder with --to"));
         }
-        let files = FILES.map(|(path, text)| (path, source.named_in(&self.adapted(text))));
+        let files = FILES
+            .map(|(path, text)| (path, source.fill_placeholder(&self.with_project_name(text))));
         for (path, text) in files.into_iter().chain(source.lock_file()) {
             let path = folder.join(path);
             let written = fs::create_dir_all(path.parent().unwrap_or(&folder));
@@ -79,7 +80,7 @@ impl Project {
     }
 
     /// Renames the package and its server binary in a file of the template. The state machine keeps the name `visits`.
-    fn adapted(&self, text: &str) -> String {
+    fn with_project_name(&self, text: &str) -> String {
         let name = &self.name;
         text.replace("= \"visits\"", &format!("= \"{name}\""))
             .replace("visits::", &format!("{}::", name.replace('-', "_")))
@@ -92,7 +93,10 @@ fn name(text: &str) -> Result<String, String> {
     if !text.starts_with(|it: char| it.is_ascii_lowercase()) || !text.chars().all(is_plain) {
         return Err("begin with one of a-z, and go on with a-z 0-9 - _".to_owned());
     }
-    match TAKEN.split(' ').any(|it| it == text.replace('-', "_")) {
+    match RESERVED_NAMES
+        .split(' ')
+        .any(|it| it == text.replace('-', "_"))
+    {
         true => Err("Rust or the project already has a use for this name".to_owned()),
         false => Ok(text.to_owned()),
     }

@@ -70,7 +70,7 @@ impl ProxyUnit {
             .chain(admission.arguments())
             .collect();
         let files = admission.files().to_vec();
-        let (for_door, for_gateway) = (self.door.words(), self.json.arguments());
+        let (for_door, for_gateway) = (self.door.arguments(), self.json.arguments());
         reject_option(
             for_door.first().filter(|_| !self.etcd),
             "a door: add --etcd",
@@ -117,7 +117,7 @@ impl ProxyUnit {
             .iter()
             .any(|it| (1..UNPRIVILEGED_PORT_MIN).contains(&it.port()));
         Ok(Some(
-            unit + &sandbox(&command.paths, is_privileged) + super::unit::AT_BOOT,
+            unit + &sandbox(&command.paths, is_privileged) + super::unit::INSTALL_SECTION,
         ))
     }
 }

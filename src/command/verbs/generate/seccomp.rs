@@ -42,6 +42,6 @@ pub(super) fn execute(console: &Console) -> Outcome {
         "defaultErrnoRet": ENOSYS,
         "syscalls": [{ "action": "SCMP_ACT_ALLOW", "names": names }],
     });
-    console.bare_result(&profile, |it| format!("{it:#}"));
+    console.print_bare_result(&profile, |it| format!("{it:#}"));
     Ok(Exit::Done)
 }

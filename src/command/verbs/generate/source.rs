@@ -26,11 +26,11 @@ pub(super) struct SourceChoice {
     git: Option<String>,
 
     /// Pin this commit or tag [default without --git: the commit of this binary]
-    #[arg(long, value_name = "COMMIT", value_parser = plain)]
+    #[arg(long, value_name = "COMMIT", value_parser = parse_plain)]
     rev: Option<String>,
 
     /// Take Margay from this folder of its sources, instead of a repository
-    #[arg(long, value_name = "DIR", value_parser = sources, conflicts_with_all = ["git", "rev"])]
+    #[arg(long, value_name = "DIR", value_parser = parse_source_folder, conflicts_with_all = ["git", "rev"])]
     path: Option<String>,
 }
 
@@ -62,7 +62,7 @@ impl SourceChoice {
 
 impl Source {
     /// Returns the text of a template file, with the placeholder replaced by this source.
-    pub(super) fn named_in(&self, text: &str) -> String {
+    pub(super) fn fill_placeholder(&self, text: &str) -> String {
         CRATES
             .iter()
             .fold(text.to_owned(), |text, (name, subfolder)| {
@@ -116,7 +116,7 @@ fn own_commit() -> Option<String> {
 }
 
 /// Accepts text that can appear between double quotes in `Cargo.toml` without escaping.
-fn plain(text: &str) -> Result<String, String> {
+fn parse_plain(text: &str) -> Result<String, String> {
     match text.is_empty() || text.contains(|it: char| it.is_control() || "\"\\".contains(it)) {
         true => Err("it must not be empty, or have quotes, backslashes or line breaks".to_owned()),
         false => Ok(text.to_owned()),
@@ -124,16 +124,16 @@ fn plain(text: &str) -> Result<String, String> {
 }
 
 fn url(text: &str) -> Result<String, String> {
-    let url = plain(text).ok().filter(|it| it.contains("://"));
+    let url = parse_plain(text).ok().filter(|it| it.contains("://"));
     let advice = "write a URL, such as https://HOST/PATH, ssh://git@HOST/PATH or file:///PATH";
     url.ok_or_else(|| advice.to_owned())
 }
 
 /// Checks that a folder has Margay's sources, and returns its absolute path. A relative path would not work, because
 /// Cargo would resolve it from the folder of the generated project.
-fn sources(text: &str) -> Result<String, String> {
+fn parse_source_folder(text: &str) -> Result<String, String> {
     let folder = fs::canonicalize(text).map_err(|error| error.to_string())?;
-    let folder = plain(&folder.to_string_lossy())?;
+    let folder = parse_plain(&folder.to_string_lossy())?;
     let has = |subfolder| Path::new(&format!("{folder}{subfolder}/Cargo.toml")).is_file();
     match CRATES.iter().all(|(_, subfolder)| has(subfolder)) {
         true => Ok(folder),

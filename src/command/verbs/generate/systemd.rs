@@ -5,7 +5,7 @@ use super::backup::BackupUnits;
 use super::proxy::ProxyUnit;
 use super::readable;
 use super::unit::{
-    AT_BOOT, Account, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_targets,
+    Account, INSTALL_SECTION, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_targets,
 };
 use super::unit_word::{self, absolute, argument, word};
 use crate::local::settings::{self, SettingOptions};
@@ -176,7 +176,7 @@ impl Service {
             data_argument = argument(data)?,
             optional_data = word(&format!("-{data}"))?,
         ) + &sandbox(&paths, self.has_privileged_port())
-            + AT_BOOT)
+            + INSTALL_SECTION)
     }
 
     /// Returns the paths that the node reads and writes, including the targets of symbolic links among them.

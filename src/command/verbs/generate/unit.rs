@@ -8,7 +8,7 @@ use std::path::Path;
 pub(super) const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 
 /// The last section of a unit that starts at boot.
-pub(super) const AT_BOOT: &str = "\n[Install]\nWantedBy=multi-user.target\n";
+pub(super) const INSTALL_SECTION: &str = "\n[Install]\nWantedBy=multi-user.target\n";
 
 /// The user that runs a service, and the absolute path of the service's binary.
 pub(super) struct Account {

@@ -47,7 +47,7 @@ impl Chains {
             .collect();
         let mut chains = Self::default();
         for _ in 0..ROUNDS_MAX {
-            chains = Self::round(&nodes, group, deadline);
+            chains = Self::fetch_round(&nodes, group, deadline);
             let is_done = chains.0.len() < 2 || chains.verdict() != Verdict::NotCompared;
             if is_done || !deadline.pause(PAUSE) {
                 break;
@@ -56,7 +56,7 @@ impl Chains {
         chains
     }
 
-    fn round(nodes: &[(NodeId, &str)], group: GroupId, deadline: Deadline) -> Self {
+    fn fetch_round(nodes: &[(NodeId, &str)], group: GroupId, deadline: Deadline) -> Self {
         let chain = |(asked_count, (node, address)): (usize, &(NodeId, &str))| {
             let share = deadline.share(nodes.len() - asked_count);
             // A replica that does not answer is left out of the comparison.

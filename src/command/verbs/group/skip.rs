@@ -62,12 +62,12 @@ impl Skip {
             };
             ask_leader(globals, &map, group, &request, globals.deadline())
         };
-        let plan = || self.with_rebuilds(ask((Index::ZERO, 0), Intent::Plan)?, globals);
+        let plan = || self.add_rebuilding_nodes(ask((Index::ZERO, 0), Intent::Plan)?, globals);
         let mut state = plan()?;
         while self.is_unsettled(&state) && deadline.pause(PAUSE) {
             state = plan()?;
         }
-        let skipped = self.chosen(&state, &map)?;
+        let skipped = self.callback_to_skip(&state, &map)?;
         let unknown = |reason: &str| {
             let failure = Failure::new(Code::OutcomeUnknown).with("reason", reason);
             failure.remedy("margay health --wait   waits for it")
@@ -104,7 +104,11 @@ impl Skip {
     /// their machine. To the leader, such a machine looks stopped, although it has not reached the panicking entry yet.
     ///
     /// Does nothing unless `--yes` is given without `--force`, and `unsure` is empty so far.
-    fn with_rebuilds(&self, mut state: SkipState, globals: &Globals) -> Result<SkipState, Failure> {
+    fn add_rebuilding_nodes(
+        &self,
+        mut state: SkipState,
+        globals: &Globals,
+    ) -> Result<SkipState, Failure> {
         if let SkipState::Panicked { unsure, .. } = &mut state
             && self.yes
             && !self.force
@@ -131,7 +135,11 @@ impl Skip {
 
     /// Returns the callback to skip, or `None` if there is nothing to skip. Fails if the skip is refused, or if the
     /// operator has not confirmed it with `--yes`.
-    fn chosen(&self, state: &SkipState, map: &Map) -> Result<Option<(Index, u64)>, Failure> {
+    fn callback_to_skip(
+        &self,
+        state: &SkipState,
+        map: &Map,
+    ) -> Result<Option<(Index, u64)>, Failure> {
         let refused = |reason: String| refused::group(self.group).because(reason);
         let (callback, operation, message, unsure) = match state {
             SkipState::Panicked {

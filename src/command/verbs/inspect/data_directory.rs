@@ -7,9 +7,9 @@
 //! greater counter.
 
 use super::file_states::FileStates;
-use super::read_only_disk::{ReadOnlyDisk, run};
+use super::read_only_disk::{ReadOnlyDisk, poll_once};
 use super::refusal::{changing, in_use, newer, no_node, one_log, require_readable, unreadable};
-use crate::local::data_directory::{MANIFEST_FILES, failed, require_formatted};
+use crate::local::data_directory::{MANIFEST_FILES, io_failure, require_formatted};
 use crate::terminal::Console;
 use margay_engine::codes::{Code, Failure};
 use margay_engine::storage::Disk;
@@ -92,7 +92,7 @@ impl DataDirectory {
             .then(|| read_manifest(&disk, &path, ManifestKind::Nodes, parse))
             .transpose()?;
         let existing = log_ids(&disk, &path)?;
-        let listed = listed(&node, &existing);
+        let listed = logs_to_read(&node, &existing);
         let is_unlisted = |id: &u32| listed.iter().all(|(listed, _)| listed != id);
         let unlisted = existing.into_iter().filter(is_unlisted).collect();
         let logs = listed.into_iter().map(|(id, epoch)| {
@@ -230,7 +230,7 @@ fn read_manifest<T>(
     kind: ManifestKind,
     parse: impl Fn(&[u8]) -> Result<T, ManifestError>,
 ) -> Result<FoundManifest<T>, Failure> {
-    let copies = run(read_copies(disk, directory, kind));
+    let copies = poll_once(read_copies(disk, directory, kind));
     require_readable(disk)?;
     let copies = copies.map_err(|error| unreadable(directory, &error))?;
     let [first, second] = &copies;
@@ -251,7 +251,7 @@ fn read_manifest<T>(
 }
 
 fn log_ids(disk: &ReadOnlyDisk, path: &Path) -> Result<Vec<u32>, Failure> {
-    let names = run(disk.list(path)).map_err(|error| failed(path, &error))?;
+    let names = poll_once(disk.list(path)).map_err(|error| io_failure(path, &error))?;
     let ids = names
         .iter()
         .filter_map(|name| name.strip_prefix(LOG_DIRECTORY_PREFIX)?.parse().ok());
@@ -262,7 +262,7 @@ fn log_ids(disk: &ReadOnlyDisk, path: &Path) -> Result<Vec<u32>, Failure> {
 
 /// Returns the id of each log to read, with its placement epoch. Falls back to the `existing` logs if the node's
 /// manifest is unusable.
-fn listed(node: &FoundManifest<NodeManifest>, existing: &[u32]) -> Vec<(u32, Option<u64>)> {
+fn logs_to_read(node: &FoundManifest<NodeManifest>, existing: &[u32]) -> Vec<(u32, Option<u64>)> {
     match &node.content {
         Ok(node) => {
             let logs = node.logs.iter();

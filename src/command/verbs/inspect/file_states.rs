@@ -4,7 +4,7 @@
 //! namespace. The sizes and modification times of the files are therefore recorded before the read, and compared
 //! afterwards. That reveals a server in another container, or a copy that is still in progress.
 
-use super::read_only_disk::{ReadOnlyDisk, run};
+use super::read_only_disk::{ReadOnlyDisk, poll_once};
 use margay_engine::storage::Disk;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -28,7 +28,7 @@ impl FileStates {
     /// Records the current state of a folder and of its direct entries.
     pub(super) fn add(&mut self, disk: &ReadOnlyDisk, folder: &Path) {
         // If the folder cannot be listed, the code that reads it reports the error.
-        let names = run(disk.list(folder)).unwrap_or_default();
+        let names = poll_once(disk.list(folder)).unwrap_or_default();
         let files = names.iter().map(|name| folder.join(name));
         for path in std::iter::once(folder.to_owned()).chain(files) {
             let state = FileState::of(&path);

@@ -10,7 +10,7 @@ use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
 use super::log_printer::{BatchRow, LogHead, LogPrinter, RecordRow, Selection};
 use super::manifest_view::{no_usable_copy_text, unusable};
-use super::read_only_disk::run;
+use super::read_only_disk::poll_once;
 use super::refusal::{require_readable, unreadable};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
@@ -90,7 +90,7 @@ impl Log {
             from: self.from,
             to: self.to,
         };
-        console.yield_output();
+        console.reserve_output();
         let mut printer = LogPrinter::new(BufWriter::new(stdout().lock()), console.output());
         printer.begin(found, &selection)?;
         let mut exit = Exit::Done;
@@ -117,13 +117,13 @@ fn print_log<W: Write>(
     selection: &Selection,
     printer: &mut LogPrinter<W>,
 ) -> Result<(), PrintError> {
-    let outline = run(Outline::read(&found.disk, &log.path, manifest));
+    let outline = poll_once(Outline::read(&found.disk, &log.path, manifest));
     require_readable(&found.disk)?;
     let outline = outline.map_err(|error| unreadable(&log.path, &error))?;
     printer.begin_log(&LogHead::new(log, manifest, &outline))?;
     let mut window = ReadWindow::new(&found.disk, &log.path, manifest);
     for slot in &outline.batches {
-        let read = run(slot.read(&mut window));
+        let read = poll_once(slot.read(&mut window));
         let records = read.as_ref().map(|read| rows(slot, read));
         let mut records = records.unwrap_or_default();
         records.retain(|record| selection.includes(record));
@@ -131,14 +131,14 @@ fn print_log<W: Write>(
         // Show it regardless of the selection.
         let may_hide = read.as_ref().is_none_or(|read| !read.directory_is_good);
         if selection.includes_all() || !records.is_empty() || may_hide {
-            printer.batch(&batch(slot, read.as_ref()), &records)?;
+            printer.batch(&batch_row(slot, read.as_ref()), &records)?;
         }
     }
     printer.end_log(outline.next_sequence)?;
     Ok(())
 }
 
-fn batch(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
+fn batch_row(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
     let header = read.and_then(|read| read.header);
     BatchRow {
         batch: slot.sequence,

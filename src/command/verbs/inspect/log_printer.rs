@@ -295,13 +295,13 @@ impl<W: Write> LogPrinter<W> {
                 let LogHead { log, directory, .. } = head;
                 writeln!(self.out, "\nlog {log}   {directory}   {count} of {size}")?;
                 writeln!(self.out, "{}\n", segment_table(&head.segments))?;
-                self.row([
+                self.write_row([
                     "SEGMENT", "OFFSET", "BATCH", "RECORD", "GROUP", "TERM", "INDEX", "BYTES",
                     "STATE", "DETAIL",
                 ])
             }
             Output::Json => {
-                self.separate_log()?;
+                self.write_log_separator()?;
                 self.open_object(&to_string(head)?)?;
                 write!(self.out, "\"batches\":[")
             }
@@ -312,7 +312,7 @@ impl<W: Write> LogPrinter<W> {
         let comma = if self.batches == 0 { "" } else { "," };
         self.batches += 1;
         match self.form {
-            Output::Table => self.batch_rows(batch, records),
+            Output::Table => self.write_batch_rows(batch, records),
             Output::Json => {
                 writeln!(self.out, "{comma}")?;
                 self.open_object(&to_string(batch)?)?;
@@ -337,7 +337,7 @@ impl<W: Write> LogPrinter<W> {
         match self.form {
             Output::Table => writeln!(self.out, "\nlog {log}   {error}"),
             Output::Json => {
-                self.separate_log()?;
+                self.write_log_separator()?;
                 let batches = [0_u8; 0];
                 let log = UnreadableLog {
                     log,
@@ -357,7 +357,7 @@ impl<W: Write> LogPrinter<W> {
         self.out.flush()
     }
 
-    fn separate_log(&mut self) -> io::Result<()> {
+    fn write_log_separator(&mut self) -> io::Result<()> {
         let comma = if self.logs == 0 { "" } else { "," };
         self.logs += 1;
         writeln!(self.out, "{comma}")
@@ -370,12 +370,12 @@ impl<W: Write> LogPrinter<W> {
         write!(self.out, "{open},")
     }
 
-    fn batch_rows(&mut self, batch: &BatchRow, records: &[RecordRow]) -> io::Result<()> {
+    fn write_batch_rows(&mut self, batch: &BatchRow, records: &[RecordRow]) -> io::Result<()> {
         let segment = batch.segment.map(segment_name);
         let segment = or_dash(segment);
         let sequence = batch.batch.to_string();
         let (offset, bytes) = (or_dash(batch.offset), or_dash(batch.bytes));
-        self.row([
+        self.write_row([
             &segment,
             &offset,
             &sequence,
@@ -388,7 +388,7 @@ impl<W: Write> LogPrinter<W> {
             &batch.detail(records.len()),
         ])?;
         for record in records {
-            self.row([
+            self.write_row([
                 &segment,
                 &record.offset.to_string(),
                 &sequence,
@@ -404,7 +404,7 @@ impl<W: Write> LogPrinter<W> {
         Ok(())
     }
 
-    fn row(&mut self, cells: [&str; 10]) -> io::Result<()> {
+    fn write_row(&mut self, cells: [&str; 10]) -> io::Result<()> {
         let [
             segment,
             offset,

@@ -36,7 +36,7 @@ pub(super) struct ReadOnlyFile {
 }
 
 /// Runs a future that uses this disk. A single poll is enough, because all operations of the disk are synchronous.
-pub(super) fn run<F: Future>(future: F) -> F::Output {
+pub(super) fn poll_once<F: Future>(future: F) -> F::Output {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => output,
         Poll::Pending => unreachable!("every operation of this disk ends before it returns"),
@@ -203,11 +203,11 @@ mod tests {
         let path = directory.path().join("file");
         fs::write(&path, [7; 5000]).unwrap();
         let disk = ReadOnlyDisk::default();
-        let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
-        let (count, buffer) = run(disk.read(&file, 4096, Block::for_reading(8192)));
+        let file = poll_once(disk.open(&path, OpenMode::Existing)).unwrap();
+        let (count, buffer) = poll_once(disk.read(&file, 4096, Block::for_reading(8192)));
         let count = count.unwrap();
         assert_eq!(&buffer.bytes()[..count], &[7; 904][..]);
-        assert_eq!(run(disk.size_bytes(&file)).unwrap(), 5000);
+        assert_eq!(poll_once(disk.size_bytes(&file)).unwrap(), 5000);
     }
 
     #[test]
@@ -216,24 +216,24 @@ mod tests {
         let path = directory.path().join("file");
         fs::write(&path, [7; 4096]).unwrap();
         let disk = ReadOnlyDisk::default();
-        let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
+        let file = poll_once(disk.open(&path, OpenMode::Existing)).unwrap();
         let new = directory.path().join("new");
         let bytes = || Block::copy_of(&[0; 4096]).as_slice();
         let refusals = [
-            run(disk.open(&new, OpenMode::New)).map(|_| ()),
-            run(disk.write(&file, 0, bytes())).map(|_| ()),
-            run(disk.allocate(&file, 8192)),
-            run(disk.sync(&file)),
-            run(disk.sync_directory(directory.path())),
-            run(disk.create_directory(&new)),
-            run(disk.remove(&path)),
+            poll_once(disk.open(&new, OpenMode::New)).map(|_| ()),
+            poll_once(disk.write(&file, 0, bytes())).map(|_| ()),
+            poll_once(disk.allocate(&file, 8192)),
+            poll_once(disk.sync(&file)),
+            poll_once(disk.sync_directory(directory.path())),
+            poll_once(disk.create_directory(&new)),
+            poll_once(disk.remove(&path)),
         ];
         for refusal in refusals {
             let kind = refusal.map_err(|error| error.kind());
             assert_eq!(kind, Err(ErrorKind::ReadOnlyFilesystem));
         }
         assert_eq!(fs::read(&path).unwrap(), [7; 4096]);
-        assert_eq!(run(disk.list(directory.path())).unwrap(), ["file"]);
+        assert_eq!(poll_once(disk.list(directory.path())).unwrap(), ["file"]);
     }
 
     #[test]
@@ -243,7 +243,7 @@ mod tests {
         let path = directory.path().join("file");
         fs::write(&path, [7; 4096]).unwrap();
         let disk = ReadOnlyDisk::default();
-        let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
+        let file = poll_once(disk.open(&path, OpenMode::Existing)).unwrap();
         disk.write_durable(
             &file,
             0,
@@ -257,11 +257,11 @@ mod tests {
         let directory = directory();
         let disk = ReadOnlyDisk::default();
         let missing = directory.path().join("missing");
-        assert!(run(disk.open(&missing, OpenMode::Existing)).is_err());
+        assert!(poll_once(disk.open(&missing, OpenMode::Existing)).is_err());
         assert!(disk.take_open_error().is_none());
         fs::write(directory.path().join("file"), "").unwrap();
         let below = directory.path().join("file/below");
-        assert!(run(disk.open(&below, OpenMode::Existing)).is_err());
+        assert!(poll_once(disk.open(&below, OpenMode::Existing)).is_err());
         let (path, error) = disk.take_open_error().unwrap();
         assert_eq!((path, error.kind()), (below, ErrorKind::NotADirectory));
     }

@@ -2,7 +2,7 @@
 //! directory, rather than start a node on it.
 
 use super::read_only_disk::ReadOnlyDisk;
-use crate::local::data_directory::failed;
+use crate::local::data_directory::io_failure;
 use margay_engine::codes::{Code, Failure};
 use margay_engine::storage::StorageError;
 use margay_engine::storage::manifest::ManifestError;
@@ -74,7 +74,7 @@ pub(super) fn require_readable(disk: &ReadOnlyDisk) -> Result<(), Failure> {
         return Ok(());
     };
     if error.kind() != ErrorKind::PermissionDenied {
-        return Err(failed(&path, &error));
+        return Err(io_failure(&path, &error));
     }
     Err(Failure::new(Code::PermissionDenied)
         .with("path", path.display())

@@ -5,7 +5,7 @@
 //! state), and the log after the checkpoint.
 
 use super::data_directory::DataDirectory;
-use super::read_only_disk::{ReadOnlyDisk, run};
+use super::read_only_disk::{ReadOnlyDisk, poll_once};
 use super::refusal::{require_readable, unreadable};
 use crate::terminal::Console;
 use margay_engine::codes::Failure;
@@ -66,7 +66,7 @@ impl StoppedNode {
                 ));
                 continue;
             };
-            let findings = run(analyze(disk, &log.path, manifest));
+            let findings = poll_once(analyze(disk, &log.path, manifest));
             require_readable(disk)?;
             let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
             let window = &mut ReadWindow::new(disk, &log.path, manifest);
@@ -81,8 +81,8 @@ impl StoppedNode {
 
 impl FoundReplica<'_, '_> {
     /// Reads the chunks of the replica's checkpoint. Returns `None` if there is no checkpoint, or if it is damaged.
-    pub(crate) fn checkpoint(&mut self) -> Option<VecDeque<Vec<u8>>> {
-        run(streams::read(self.group.checkpoint.as_ref()?, self.window))
+    pub(crate) fn read_checkpoint(&mut self) -> Option<VecDeque<Vec<u8>>> {
+        poll_once(streams::read(self.group.checkpoint.as_ref()?, self.window))
     }
 
     /// Reads a kept entry. Returns `None` if the entry is missing or damaged.
@@ -96,7 +96,7 @@ impl FoundReplica<'_, '_> {
 
     /// Calls `take` for each entry after the index `after`, in order. Stops after the index `last`, at the first gap,
     /// or when `take` returns `false`.
-    pub(crate) fn entries(
+    pub(crate) fn visit_entries(
         &mut self,
         after: Index,
         last: Index,
@@ -137,7 +137,7 @@ impl FoundReplica<'_, '_> {
             offset: offset - skipped,
             length: (skipped + length).next_multiple_of(unit),
         };
-        let bytes = run(self.window.bytes(&extent));
+        let bytes = poll_once(self.window.bytes(&extent));
         bytes
             .get(skipped as usize..(skipped + length) as usize)
             .unwrap_or_default()

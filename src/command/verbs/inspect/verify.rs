@@ -13,7 +13,7 @@
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
 use super::manifest_view::{CopiesView, counted, no_usable_copy_text};
-use super::read_only_disk::run;
+use super::read_only_disk::poll_once;
 use super::refusal::{require_readable, unreadable};
 use super::verdict::{GroupView, LogView, TrialOutcome};
 use crate::terminal::{Console, Globals, Outcome};
@@ -136,15 +136,15 @@ fn read(
     validate_group: &GroupValidator<'_>,
 ) -> Result<LogView, Failure> {
     let disk = &found.disk;
-    let findings = run(analyze(disk, &log.path, manifest));
+    let findings = poll_once(analyze(disk, &log.path, manifest));
     require_readable(disk)?;
     let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
     let outline = Outline::of(&findings.chain, findings.live);
     let mut window = ReadWindow::new(disk, &log.path, manifest);
-    let damage = run(flaws(&outline, &mut window));
+    let damage = poll_once(flaws(&outline, &mut window));
     let groups = findings.groups.iter().map(|group| {
         let checkpoint = group.checkpoint.as_ref();
-        let stream = checkpoint.map(|checkpoint| run(streams::read(checkpoint, &mut window)));
+        let stream = checkpoint.map(|checkpoint| poll_once(streams::read(checkpoint, &mut window)));
         let mut live = Vec::new();
         let trial = match (&group.status, stream) {
             (_, Some(None)) => TrialOutcome::CheckpointMismatch,

@@ -24,7 +24,7 @@ use std::ffi::OsString;
 const EMPTY_GROUP_BYTES: u64 = 12 << 10;
 /// `require_capacity` skips its check for fewer groups than this, because so few empty groups need little memory: less
 /// than the gap between two of the thresholds at which a node reacts to its memory use.
-const GROUPS_UNCHECKED_MAX: u32 = 32;
+const GROUPS_CHECKED_MIN: u32 = 32;
 
 /// Create a keyspace; safe to repeat
 #[derive(Args, Debug)]
@@ -119,13 +119,13 @@ impl Create {
                 return Err(self.refused(&refusal, &offers, globals));
             }
         };
-        let remark = offers.remark(&self.machine, keyspace.machine_version);
+        let remark = offers.version_note(&self.machine, keyspace.machine_version);
         if let Some(remark) = remark.filter(|_| !existed && self.machine_version == 1) {
             console.note(&format!("note: {remark}"));
         }
         // The answer does not say how many replicas an existing keyspace has, or whether that number grows.
         if existed && let Some(replicas) = self.replicas {
-            console.note(&program::commands(&format!(
+            console.note(&program::rename_commands(&format!(
                 "note: the replicas of an existing keyspace are left as they are; \
                  to set their number: margay keyspace alter {} --replicas {replicas}",
                 self.name
@@ -159,7 +159,7 @@ impl Create {
     fn growth_note(&self, offers: &MachineOffers<'_>) -> String {
         let how = match offers.rules_in_force() >= Some(Rules::GROWTH) {
             true => format!("it grows to {REPLICAS_DEFAULT} as nodes join"),
-            false => program::commands(&format!(
+            false => program::rename_commands(&format!(
                 "after nodes have joined: margay keyspace alter {} --replicas {REPLICAS_DEFAULT}",
                 self.name
             )),
@@ -172,8 +172,7 @@ impl Create {
     /// A node that is short of memory would not refuse the request itself. Keyspaces are created through group 0 (the
     /// metadata group), which is exempt from the node's memory thresholds.
     fn require_capacity(&self, map: &Map) -> Result<(), Failure> {
-        if self.groups < GROUPS_UNCHECKED_MAX || map.keyspaces.iter().any(|it| it.name == self.name)
-        {
+        if self.groups < GROUPS_CHECKED_MIN || map.keyspaces.iter().any(|it| it.name == self.name) {
             return Ok(());
         }
         let (usage, mut needs) = (Usage::of_map(map), CapacityNeeds::default());
@@ -195,7 +194,7 @@ impl Create {
 
     /// Describes the first setting in which the existing keyspace of this name differs from the requested one. Returns
     /// `None` if no node reports that keyspace.
-    fn difference(&self, globals: &Globals) -> Option<String> {
+    fn fetch_difference(&self, globals: &Globals) -> Option<String> {
         let layout = slot_map(&globals.addresses(), globals.timeout()).ok()?;
         let known = layout
             .map
@@ -263,7 +262,7 @@ impl Create {
                 .because("a keyspace with this name exists, but with other settings")
                 .with(
                     "it has",
-                    self.difference(globals)
+                    self.fetch_difference(globals)
                         .as_deref()
                         .unwrap_or("unknown ones"),
                 )

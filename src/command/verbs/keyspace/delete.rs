@@ -61,7 +61,7 @@ impl Delete {
         let list = operator::keyspace_list(&endpoints, left()).map_err(endpoint_failure)?;
         let mut keyspaces = list.keyspaces.into_iter();
         let Some(keyspace) = keyspaces.find(|known| known.name == self.name) else {
-            console.result(&Report::of_none(), |_| self.absent());
+            console.result(&Report::of_none(), |_| self.absent_text());
             return Ok(Exit::Done);
         };
         let request = KeyspaceDelete {
@@ -80,11 +80,11 @@ impl Delete {
             KeyspaceDeleted::Deleted(_) => {
                 report.deleted = true;
                 report.pending_nodes =
-                    pending(&snapshot, &groups, deadline.at_most(REMOVAL_TIMEOUT));
+                    wait_for_removal(&snapshot, &groups, deadline.at_most(REMOVAL_TIMEOUT));
                 console.result(&report, text);
             }
             // Another operator has deleted the keyspace in the meantime, or the answer to an earlier try was lost.
-            KeyspaceDeleted::Gone => console.result(&Report::of_none(), |_| self.absent()),
+            KeyspaceDeleted::Gone => console.result(&Report::of_none(), |_| self.absent_text()),
             KeyspaceDeleted::RulesNeeded(rules) => {
                 let reason =
                     format!("to delete it needs rules {rules}, but older ones are in force");
@@ -97,14 +97,18 @@ impl Delete {
         Ok(Exit::Done)
     }
 
-    fn absent(&self) -> String {
+    fn absent_text(&self) -> String {
         format!("there is no keyspace {}: nothing was deleted", self.name)
     }
 }
 
 /// Waits until the member nodes of `groups` have removed their replicas. Returns the nodes that have not done so by the
 /// deadline, or that do not answer.
-fn pending(snapshot: &ClusterSnapshot, groups: &[GroupId], deadline: Deadline) -> Vec<PendingNode> {
+fn wait_for_removal(
+    snapshot: &ClusterSnapshot,
+    groups: &[GroupId],
+    deadline: Deadline,
+) -> Vec<PendingNode> {
     let known = groups.iter().filter_map(|group| snapshot.map.group(*group));
     let members: BTreeSet<NodeId> = known.flat_map(|it| it.members.iter().copied()).collect();
     let members: Vec<&MapNode> = members

@@ -1,7 +1,7 @@
 //! Encodes the options of a *described* state machine, which is a machine with a JSON schema. The options come from
 //! `NAME=VALUE` arguments, or from a TOML or JSON file.
 
-use crate::terminal::text_of;
+use crate::terminal::decode_text;
 use margay_client::input::size;
 use margay_engine::codes::{Code, Failure};
 use margay_json::{Description, Mistake};
@@ -48,7 +48,7 @@ pub(super) fn of_file(
     let malformed = || Failure::new(Code::FileMalformed).with("file", file.display());
     let extension = file.extension().unwrap_or_default().to_ascii_lowercase();
     let text =
-        text_of(bytes).filter(|it| it.chars().all(|it| !it.is_control() || it.is_whitespace()));
+        decode_text(bytes).filter(|it| it.chars().all(|it| !it.is_control() || it.is_whitespace()));
     let is_encoded = description
         .options_json(description.version(), bytes)
         .is_ok();

@@ -4,7 +4,7 @@
 //! for *described* machines, which have a JSON schema. Other machines need a file that contains the encoded bytes.
 
 use super::described_options;
-use crate::terminal::{Console, exact_size, refused, text_of};
+use crate::terminal::{Console, decode_text, exact_size, refused};
 use margay_client::input::size;
 use margay_engine::codes::{Code, Failure};
 use margay_json::Catalog;
@@ -101,7 +101,7 @@ fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOpti
     };
     let is_doubtful = !file.as_encoded_bytes().ends_with(b".bin")
         && !bytes.is_empty()
-        && text_of(&bytes).is_some_and(is_text);
+        && decode_text(&bytes).is_some_and(is_text);
     let why = match description {
         Some(_) => "it is neither TOML nor JSON".to_owned(),
         None => format!("this binary has no description of `{machine}`"),

@@ -43,7 +43,7 @@ impl OptionsUpdate<'_> {
     /// answer.
     pub(super) fn run(&self, is_plan: bool) -> Result<usize, Failure> {
         let (globals, map, groups) = (self.globals, self.map, &self.keyspace.groups);
-        let in_force = for_each(groups, |group| ask(globals, map, *group, None))?;
+        let in_force = try_map_parallel(groups, |group| ask(globals, map, *group, None))?;
         let mut changes: Vec<(GroupId, OptionsChange)> = Vec::new();
         for (group, from) in groups.iter().zip(in_force) {
             let same = changes.iter().find(|(_, it)| it.from == from);
@@ -54,14 +54,14 @@ impl OptionsUpdate<'_> {
             changes.push((*group, OptionsChange::new(from, to, true)));
         }
         changes.retain(|(_, it)| it.to != it.from.bytes);
-        for_each(&changes, |(group, change)| {
+        try_map_parallel(&changes, |(group, change)| {
             ask(globals, map, *group, Some(change.clone()))
         })?;
         if let Some((_, change)) = changes.first() {
             note_capacity_shortage(self.console, map, self.keyspace, &change.to);
         }
         if !is_plan {
-            for_each(&changes, |(group, change)| {
+            try_map_parallel(&changes, |(group, change)| {
                 carry_out(globals, map, *group, change)
             })
             .map_err(|it| {
@@ -219,7 +219,7 @@ fn carry_out(
         .with("reason", "the new options are not in force yet"))
 }
 
-fn for_each<N: Sync, T: Send>(
+fn try_map_parallel<N: Sync, T: Send>(
     all: &[N],
     work: impl Fn(&N) -> Result<T, Failure> + Sync,
 ) -> Result<Vec<T>, Failure> {

@@ -93,12 +93,12 @@ impl Show {
         let details = self.details(&endpoints, deadline);
         let details = details.map_err(endpoint_failure)?;
         let snapshot = ClusterSnapshot::of(&endpoints, deadline)?;
-        let in_force = in_force(globals, &snapshot, keyspace, deadline.share(4));
+        let in_force = fetch_options(globals, &snapshot, keyspace, deadline.share(4));
         let options = in_force
             .as_deref()
             .or(details.as_ref().map(|details| details.options.as_slice()));
         let names = || self.machine_names(&endpoints, deadline.share(4));
-        let named = options.and_then(|options| by_name(catalog, keyspace, options, names));
+        let named = options.and_then(|options| decode_options(catalog, keyspace, options, names));
         let (named, lines) = named.unzip();
         let slots = slot_map(&endpoints, left()).map_err(endpoint_failure)?;
         let slots = slots.slots_of(&self.name);
@@ -147,7 +147,7 @@ impl Show {
 
 /// Fetches the current options from the leader of the first group. Returns `None` if the group has no leader, or if the
 /// request fails, for example because the leader's version is too old.
-fn in_force(
+fn fetch_options(
     globals: &Globals,
     snapshot: &ClusterSnapshot,
     keyspace: &Keyspace,
@@ -170,7 +170,7 @@ fn in_force(
 
 /// Decodes the options, and returns them both as JSON and as lines of text. Returns `None` if this binary cannot decode
 /// them.
-fn by_name(
+fn decode_options(
     catalog: &Catalog,
     keyspace: &Keyspace,
     bytes: &[u8],
@@ -257,7 +257,7 @@ fn text(report: &Report, options: Option<Vec<String>>) -> String {
         let nodes: Vec<String> = group.replicas.iter().map(u16::to_string).collect();
         vec![
             group.group.to_string(),
-            keys(group),
+            keys_cell(group),
             group.state.to_owned(),
             leader_cell(group.leader, group.leader_address.as_deref()),
             nodes.join(" "),
@@ -287,7 +287,7 @@ fn text(report: &Report, options: Option<Vec<String>>) -> String {
 }
 
 /// Formats the keys of a group as `none`, `all`, or a list of slot ranges.
-fn keys(group: &ReportGroup) -> String {
+fn keys_cell(group: &ReportGroup) -> String {
     if group.slot_count == 0 {
         return "none".to_owned();
     }

@@ -118,7 +118,7 @@ impl Delete {
             Handle::Kv(kv) => {
                 let changed = kv.change(key, Txn::delete(Keys::One(key)), self.if_version)?;
                 let deleted = (changed.revision.is_some().into(), changed.found);
-                store.renew();
+                store.renew_deadline();
                 return Ok((deleted, store.token(self.token)?));
             }
         };
@@ -144,7 +144,7 @@ impl Delete {
             Handle::Kv(kv) => {
                 let done = kv.delete_prefix(prefix, &mut progress.deleted_count);
                 progress.has_sent = progress.deleted_count > 0;
-                store.renew();
+                store.renew_deadline();
                 done
             }
         };
@@ -197,7 +197,7 @@ impl Delete {
                     .delete(session, &keys)
                     .map_err(|error| store.failure(error))?;
             }
-            store.renew();
+            store.renew_deadline();
             if !has_more {
                 return Ok(());
             }

@@ -330,7 +330,7 @@ impl KvGroup {
     }
 
     fn failure(&self, error: ClientError) -> Failure {
-        keyspaces::failure(&self.client, &self.endpoints, &self.name, error)
+        keyspaces::machine_call_failure(&self.client, &self.endpoints, &self.name, error)
     }
 
     pub(super) fn refused(&self, why: Refused) -> Failure {

@@ -99,8 +99,8 @@ impl List {
         let groups = store.groups();
         let level = self.read_options.apply_to(&mut store, &groups, &tokens)?;
         let (entries, has_more) = match store.handle() {
-            Handle::Map(map) => request.all(&mut store, &map, level)?,
-            Handle::Kv(kv) => request.at(&kv, self.read_options.at(), level)?,
+            Handle::Map(map) => request.list_map(&mut store, &map, level)?,
+            Handle::Kv(kv) => request.list_kv(&kv, self.read_options.at(), level)?,
         };
         let last = entries.last().filter(|_| has_more);
         let report = Report {
@@ -158,7 +158,7 @@ impl List {
                 self.byte_format.cell(&entry.key),
                 entry.version.to_string(),
                 entry.value_bytes.to_string(),
-                self.beginning(entry),
+                self.value_cell(entry),
             ];
             row.truncate(shown);
             row
@@ -168,7 +168,7 @@ impl List {
 
     /// Formats as much of a value as fits into the table. A truncated value ends with `\..`. That is unambiguous,
     /// because `\.` is not one of the escapes.
-    fn beginning(&self, entry: &KeyEntry) -> String {
+    fn value_cell(&self, entry: &KeyEntry) -> String {
         let mut shown = entry.value.as_slice();
         loop {
             let cell = self.byte_format.cell(shown);
@@ -185,7 +185,7 @@ impl List {
 
 impl ListRequest {
     /// Lists the keys of a `kv` keyspace in the state `at`. Also returns whether the limit has left any out.
-    fn at(
+    fn list_kv(
         &self,
         kv: &KvGroup,
         at: At,
@@ -200,7 +200,7 @@ impl ListRequest {
     }
 
     /// Lists the keys of all groups of a `map` keyspace. Also returns whether the limit has left any out.
-    fn all(
+    fn list_map(
         &self,
         store: &mut Store,
         map: &Keyspace<Map>,
@@ -208,7 +208,7 @@ impl ListRequest {
     ) -> Result<(Vec<KeyEntry>, bool), Failure> {
         let (mut all, mut has_more) = (Vec::new(), false);
         for group in map.sessions() {
-            let (entries, more) = self.of_group(store, &group, level)?;
+            let (entries, more) = self.list_group(store, &group, level)?;
             all.extend(entries);
             has_more |= more;
         }
@@ -218,7 +218,7 @@ impl ListRequest {
         Ok((all, has_more))
     }
 
-    fn of_group(
+    fn list_group(
         &self,
         store: &mut Store,
         group: &Session<Map>,
@@ -239,7 +239,7 @@ impl ListRequest {
                 (keys, page.has_more)
             })?;
             // Each page gets the full timeout, so a long list continues as long as answers arrive.
-            store.renew();
+            store.renew_deadline();
             entries.extend(page);
             if !has_more || entries.len() >= self.limit {
                 return Ok((entries, has_more));

@@ -102,7 +102,7 @@ impl Put {
                 let effect = changed
                     .revision
                     .map_or(Effect::Differs(changed.found), written);
-                store.renew();
+                store.renew_deadline();
                 (effect, store.token(self.token)?)
             }
         };

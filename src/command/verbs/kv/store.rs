@@ -39,7 +39,7 @@ pub(super) struct Store {
     /// The mapping from keys to groups.
     slots: Slots,
     timeout: Duration,
-    /// The deadline for the next requests. `renew` sets it to `timeout` from now.
+    /// The deadline for the next requests. `renew_deadline` sets it to `timeout` from now.
     deadline: Deadline,
 }
 
@@ -55,10 +55,13 @@ impl Store {
             keyspaces::connect_to_any(console, globals, name, MACHINES, options, deadline)?;
         let endpoints = globals.addresses();
         let handle = match machine {
-            "map" => Handle::Map(keyspaces::typed(&client, &endpoints, name, deadline)?),
+            "map" => Handle::Map(keyspaces::typed_keyspace(
+                &client, &endpoints, name, deadline,
+            )?),
             _ => Handle::Kv(KvGroup {
                 supports_callers: std::cell::OnceCell::new(),
-                session: keyspaces::typed::<Kv>(&client, &endpoints, name, deadline)?.of(b""),
+                session: keyspaces::typed_keyspace::<Kv>(&client, &endpoints, name, deadline)?
+                    .of(b""),
                 client: client.clone(),
                 endpoints: endpoints.clone(),
                 name: name.to_owned(),
@@ -141,7 +144,7 @@ impl Store {
     }
 
     /// Restarts the timeout for the next requests.
-    pub(super) fn renew(&mut self) {
+    pub(super) fn renew_deadline(&mut self) {
         self.deadline = Deadline::after(self.timeout);
     }
 
@@ -210,7 +213,7 @@ impl Store {
     }
 
     pub(super) fn failure(&self, error: ClientError) -> Failure {
-        keyspaces::failure(&self.client, &self.endpoints, &self.name, error)
+        keyspaces::machine_call_failure(&self.client, &self.endpoints, &self.name, error)
     }
 }
 

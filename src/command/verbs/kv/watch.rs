@@ -90,7 +90,7 @@ impl Watch {
         self.source.apply_to(&mut store, &groups)?;
         let map = match store.handle() {
             Handle::Map(map) => map,
-            Handle::Kv(kv) => return self.follow(console, &kv, &key).map(|()| Exit::Done),
+            Handle::Kv(kv) => return self.watch_kv(console, &kv, &key).map(|()| Exit::Done),
         };
         let mut watcher = match map.watch(options) {
             Err(why @ WatchError::SeveralGroups) => {
@@ -125,7 +125,7 @@ impl Watch {
                     value,
                 }) => (version, key, Some(value)),
                 Some(Update::Deleted { key, version }) => (version, key, None),
-                Some(Update::Reset(why)) => return Err(cannot_go_on(why)),
+                Some(Update::Reset(why)) => return Err(reset_failure(why)),
                 Some(notice) => {
                     self.print_notice(console, &notice, &mut is_interrupted);
                     continue;
@@ -187,7 +187,7 @@ impl Watch {
 /// The watch for the machine `kv`. Changes are fetched by queries, and events only signal when to query. So no change
 /// is missed if an event or the session is lost.
 impl Watch {
-    fn follow(&self, console: &Console, kv: &KvGroup, key: &[u8]) -> Result<(), Failure> {
+    fn watch_kv(&self, console: &Console, kv: &KvGroup, key: &[u8]) -> Result<(), Failure> {
         let keys = if self.prefix {
             Keys::Prefix(key)
         } else {
@@ -198,7 +198,7 @@ impl Watch {
         let (mut wakeups, mut is_interrupted) = (None, false);
         while left > 0 && has_reader() {
             wakeups = wakeups.or_else(|| kv.listen());
-            match self.pull(console, kv, &mut changes, &mut left) {
+            match self.print_page(console, kv, &mut changes, &mut left) {
                 Ok(false) => continue,
                 Ok(true) => self.print_notice(console, &Update::CaughtUp, &mut is_interrupted),
                 Err(failure) if !is_outage(&failure) => return Err(failure),
@@ -258,7 +258,7 @@ impl Watch {
 
     /// Fetches and prints one page of changes, and advances `changes` past each printed change. Returns whether the
     /// watch has caught up.
-    fn pull(
+    fn print_page(
         &self,
         console: &Console,
         kv: &KvGroup,
@@ -320,7 +320,7 @@ fn wait(wakeups: &mut Option<Events<Moved>>) {
 
 /// Returns the failure for a watch that was reset. The watch cannot continue, because the consumer of the output would
 /// have to discard earlier lines, and the output cannot express that.
-fn cannot_go_on(why: ResetReason) -> Failure {
+fn reset_failure(why: ResetReason) -> Failure {
     refused::because(why).remedy("begin again with all present values: --after 0")
 }
 

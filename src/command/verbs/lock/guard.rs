@@ -142,7 +142,7 @@ impl Guard {
             let refusing = process_tree::send(Signal::KILL, &members);
             let is_stuck = refusing.len() == members.len() && !refusing.is_empty();
             if is_stuck && !std::mem::replace(&mut has_warned, true) {
-                let why = process_tree::out_of_reach(&refusing);
+                let why = process_tree::unsignalled_text(&refusing);
                 let text = format!("the command runs on without its lock or lease: {why}");
                 let _ = writeln!(io::stderr(), "{text}");
             }

@@ -92,7 +92,7 @@ impl Job {
     pub(crate) fn prepare(words: &[OsString], variables: &[(&str, &str)]) -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
         let (this, witness) = (Process::this()?, Witness::start()?);
-        let adopted = ProcessTree::below(this.id).without_present();
+        let adopted = ProcessTree::below(this.id).without_current();
         Ok(Self {
             guard: Subprocess::start(Role::Guard, words, variables)?,
             guard_state: GuardState::default(),
@@ -166,7 +166,7 @@ impl Job {
         for &signal in signals {
             let mut lacking = attached.clone();
             lacking.retain(|it| !seen.has(signal) || it.group != self.this.group);
-            refusing = wake_with(signal, &lacking);
+            refusing = signal_and_wake(signal, &lacking);
         }
         refusing
     }
@@ -177,13 +177,13 @@ impl Job {
         let (seen, mut command) = (self.witness.take_seen(caught), self.members());
         command.retain(|it| Some(it.id) == self.guard_state.command);
         for &signal in signals.iter().filter(|it| !seen.has(**it)) {
-            wake_with(signal, &command);
+            signal_and_wake(signal, &command);
         }
     }
 
     /// Sends SIGTERM to all processes of the job. Returns the ids of those that may not be signalled.
     pub(crate) fn terminate(&self) -> Vec<u64> {
-        wake_with(Signal::TERM, &self.members())
+        signal_and_wake(Signal::TERM, &self.members())
     }
 
     /// Returns the processes of the job, except for daemons. A *daemon* is a descendant that is neither in the session
@@ -209,7 +209,7 @@ impl Job {
             }
             let refusing = process_tree::send(Signal::KILL, &members);
             if refusing.len() == members.len() && !refusing.is_empty() {
-                return Err(process_tree::out_of_reach(&refusing));
+                return Err(process_tree::unsignalled_text(&refusing));
             }
             if deadline.left().is_none() {
                 return Err("SIGKILL has not ended it".to_owned());
@@ -258,7 +258,7 @@ impl Job {
 }
 
 /// Prints why a command cannot be started, and returns the exit code for that.
-pub(crate) fn not_started(console: &Console, words: &[OsString], error: &io::Error) -> i32 {
+pub(crate) fn report_not_started(console: &Console, words: &[OsString], error: &io::Error) -> i32 {
     let failure = Failure::new(Code::NotStarted).with("command", words[0].display());
     console.print_failure(&failure.with("reason", error));
     match error.kind() == io::ErrorKind::NotFound {
@@ -269,7 +269,7 @@ pub(crate) fn not_started(console: &Console, words: &[OsString], error: &io::Err
 
 /// Sends a signal, followed by SIGCONT to wake stopped processes. Returns the ids of the processes that may not be
 /// signalled.
-fn wake_with(signal: Signal, processes: &[Process]) -> Vec<u64> {
+fn signal_and_wake(signal: Signal, processes: &[Process]) -> Vec<u64> {
     let refusing = process_tree::send(signal, processes);
     process_tree::send(Signal::CONT, processes);
     refusing

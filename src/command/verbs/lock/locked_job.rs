@@ -9,7 +9,7 @@
 //! ```
 
 use super::job::{Job, POLL_PAUSE, Stage};
-use super::process_tree::{self, out_of_reach};
+use super::process_tree::{self, unsignalled_text};
 use super::signals::{ENDING, Signals};
 use crate::terminal::Console;
 use margay_client::operator::Deadline;
@@ -84,7 +84,10 @@ impl<'a> LockedJob<'a> {
         loop {
             self.job.poll_guard();
             let end = self.on_signals(signals);
-            if let Some(end) = end.or_else(|| self.on_job()).or_else(|| self.on_lock()) {
+            if let Some(end) = end
+                .or_else(|| self.check_job())
+                .or_else(|| self.check_lock())
+            {
                 return (end, self.interruption);
             }
         }
@@ -111,7 +114,7 @@ impl<'a> LockedJob<'a> {
             .map(JobOutcome::Interrupted)
     }
 
-    fn on_job(&mut self) -> Option<JobOutcome> {
+    fn check_job(&mut self) -> Option<JobOutcome> {
         let guard_state = self.job.guard_state();
         if matches!(self.job.stage(), Stage::Ended { .. }) {
             self.grace.get_or_insert_with(|| Deadline::after(GRACE));
@@ -124,7 +127,7 @@ impl<'a> LockedJob<'a> {
             }
             Stage::Ended { .. } if self.is_terminated => {
                 if self.is_grace_over() || self.job.members().is_empty() {
-                    return Some(self.lose(UNCONFIRMED.to_owned()));
+                    return Some(self.kill_after_loss(UNCONFIRMED.to_owned()));
                 }
             }
             Stage::Ended { status, is_in_time } => {
@@ -135,19 +138,19 @@ impl<'a> LockedJob<'a> {
             Stage::NotStarted | Stage::Running => {}
         }
         if guard_state.has_expired {
-            return Some(self.lose(UNCONFIRMED.to_owned()));
+            return Some(self.kill_after_loss(UNCONFIRMED.to_owned()));
         }
         let why = format!("its guard has ended ({})", guard_state.end?);
         Some(match self.job.was_allowed() {
-            true => self.lose(why),
+            true => self.kill_after_loss(why),
             false => JobOutcome::NotRunnable(io::Error::other(why)),
         })
     }
 
-    fn on_lock(&mut self) -> Option<JobOutcome> {
+    fn check_lock(&mut self) -> Option<JobOutcome> {
         let state = self.lock.state();
         if let LockState::Lost(loss) = state {
-            return Some(self.lose(reason(loss)));
+            return Some(self.kill_after_loss(reason(loss)));
         }
         if state == LockState::Held || self.job.was_allowed() {
             self.job.allow(self.lock.expiry_ns());
@@ -185,7 +188,7 @@ impl<'a> LockedJob<'a> {
     }
 
     /// Kills the job after the loss of its lock or guard, and describes how far the command got.
-    fn lose(&mut self, why: String) -> JobOutcome {
+    fn kill_after_loss(&mut self, why: String) -> JobOutcome {
         if !self.job.was_allowed() {
             let command = NOT_STARTED.to_owned();
             return JobOutcome::Lost { why, command };
@@ -215,7 +218,7 @@ impl<'a> LockedJob<'a> {
     /// the output must not hold up the next signal.
     fn warn(&self, what: &str, refusing: &[u64]) {
         if !refusing.is_empty() {
-            let text = format!("{what}: {}", out_of_reach(refusing));
+            let text = format!("{what}: {}", unsignalled_text(refusing));
             self.console.note_with_timeout(text);
         }
     }

@@ -19,7 +19,7 @@ mod witness;
 use crate::cluster::{call_failure, client_failure, keyspaces};
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
 use clap::Args;
-use job::{Job, POLL_PAUSE, not_started};
+use job::{Job, POLL_PAUSE, report_not_started};
 use locked_job::{JobOutcome, LockedJob, NOT_STARTED};
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace, LockGuard};
@@ -203,11 +203,12 @@ impl Lock {
         let (code, signal) = match end {
             JobOutcome::Ran(status) => (status.code(), status.signal()),
             JobOutcome::Interrupted(signal) => (None, Some(signal.as_raw())),
-            JobOutcome::NotRunnable(error) => {
-                (Some(not_started(console, &self.command, &error)), None)
-            }
+            JobOutcome::NotRunnable(error) => (
+                Some(report_not_started(console, &self.command, &error)),
+                None,
+            ),
             JobOutcome::Lost { why, command } | JobOutcome::Escaped { why, command } => {
-                return Err(self.lost(&why, &command));
+                return Err(self.lost_failure(&why, &command));
             }
         };
         let code = code.unwrap_or(SIGNAL_EXIT_BASE + signal.unwrap_or_default());
@@ -222,7 +223,7 @@ impl Lock {
         std::process::exit(code)
     }
 
-    fn lost(&self, why: &str, command: &str) -> Failure {
+    fn lost_failure(&self, why: &str, command: &str) -> Failure {
         Failure::new(Code::LockLost)
             .with("lock", self.name().escape_debug())
             .with("reason", why)
@@ -281,7 +282,9 @@ impl LockRun<'_> {
         };
         match error {
             LockError::Taken => Ok(Break(None)),
-            LockError::Lost(loss) => Err(self.lock.lost(&locked_job::reason(loss), NOT_STARTED)),
+            LockError::Lost(loss) => Err(self
+                .lock
+                .lost_failure(&locked_job::reason(loss), NOT_STARTED)),
             LockError::Call(error) => Err(call_failure(
                 self.client.driver(),
                 &self.globals.addresses(),

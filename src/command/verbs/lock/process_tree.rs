@@ -38,7 +38,7 @@ impl ProcessTree {
 
     /// Excludes the current members from the tree. When a shell replaces itself with this program by `exec`, the
     /// program inherits the shell's children, which are unrelated to it.
-    pub(super) fn without_present(self) -> Self {
+    pub(super) fn without_current(self) -> Self {
         let excluded = self.members();
         Self { excluded, ..self }
     }
@@ -113,7 +113,7 @@ pub(super) fn send(signal: Signal, processes: &[Process]) -> Vec<u64> {
 }
 
 /// Formats a message that lists the processes that this user may not signal.
-pub(super) fn out_of_reach(ids: &[u64]) -> String {
+pub(super) fn unsignalled_text(ids: &[u64]) -> String {
     let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
     format!("this user may not signal process {}", ids.join(", "))
 }

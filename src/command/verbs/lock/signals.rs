@@ -41,7 +41,7 @@ impl Signals {
     }
 
     /// Returns the pending signals, and leaves them pending.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = Signal> {
+    pub(super) fn pending(&self) -> impl Iterator<Item = Signal> {
         let received = self
             .0
             .iter()

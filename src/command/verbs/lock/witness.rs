@@ -24,7 +24,7 @@ pub(super) struct Witness {
     subprocess: Subprocess,
     query_number: u8,
     /// The signals that the witness reported in its last answer, although this process had not handled them yet.
-    early: SignalSet,
+    carried_over: SignalSet,
 }
 
 /// A set of signals.
@@ -46,7 +46,7 @@ impl Witness {
         Ok(Self {
             subprocess: subprocess?,
             query_number: 0,
-            early: SignalSet::default(),
+            carried_over: SignalSet::default(),
         })
     }
 
@@ -54,8 +54,8 @@ impl Witness {
     /// `caught` is returned by the next call too, because only then does the caller decide whether to forward it.
     pub(super) fn take_seen(&mut self, caught: &Signals) -> SignalSet {
         let reported = self.ask();
-        let waiting = caught.waiting().fold(0, |all, it| all | 1 << it.as_raw());
-        let before = std::mem::replace(&mut self.early, SignalSet(reported.0 & waiting));
+        let waiting = caught.pending().fold(0, |all, it| all | 1 << it.as_raw());
+        let before = std::mem::replace(&mut self.carried_over, SignalSet(reported.0 & waiting));
         SignalSet(reported.0 | before.0)
     }
 

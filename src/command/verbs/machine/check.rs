@@ -70,7 +70,7 @@ impl Check {
         let mut breaks = BTreeSet::new();
         let older = match &self.against {
             Some(path) => read(path)?,
-            None if self.asks_cluster() => ask(globals, registry, &mut breaks)?,
+            None if self.asks_cluster() => fetch_cluster_types(globals, registry, &mut breaks)?,
             None => BTreeSet::new(),
         };
         let gone = older
@@ -187,7 +187,7 @@ fn read(path: &Path) -> Result<BTreeSet<SavedTypes>, Failure> {
 ///
 /// Also adds to `breaks` if a node already has the types of this binary, and reports that it cannot run a group with
 /// them. A comparison with that node's types would find no difference, and so would miss the problem.
-fn ask(
+fn fetch_cluster_types(
     globals: &Globals,
     registry: &Registry,
     breaks: &mut BTreeSet<String>,

@@ -65,7 +65,8 @@ impl Machine {
             Verb::List => list(console, catalog, machines),
             Verb::Show { name } => {
                 let description = catalog.get(name).ok_or_else(|| missing(catalog, name))?;
-                console.bare_result(&report(name, &description), |_| text(name, &description));
+                console
+                    .print_bare_result(&report(name, &description), |_| text(name, &description));
             }
         }
         Ok(Exit::Done)

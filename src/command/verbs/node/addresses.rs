@@ -109,7 +109,7 @@ impl Move {
 
     /// Checks, before anything is changed, that rejecting the original data directories loses no writes. Some losses
     /// become visible only after the nodes have reconnected, so `confirm` repeats the check then.
-    fn preview_losses(
+    fn check_losses(
         &self,
         console: &Console,
         globals: &Globals,
@@ -165,8 +165,8 @@ impl Move {
                 .remedy("if its data is lost: margay node replace"));
         }
         let found = (row, address);
-        self.preview_losses(console, globals, &endpoints, std::slice::from_ref(&found))?;
-        let moved = NodeChange::Move(addresses(std::slice::from_ref(&found)));
+        self.check_losses(console, globals, &endpoints, std::slice::from_ref(&found))?;
+        let moved = NodeChange::Move(address_updates(std::slice::from_ref(&found)));
         let changed = change::ask(&endpoints, globals, moved, self.dry_run)?;
         if !self.dry_run {
             confirm(
@@ -203,11 +203,11 @@ impl Move {
         // Include the unlisted nodes that have ever moved. An earlier run may have assigned an unused address to such a
         // node, and notified only some of the nodes.
         unlisted.retain(|(row, address)| row.address != *address || row.move_count > 0);
-        self.preview_losses(console, globals, &all, &found)?;
+        self.check_losses(console, globals, &all, &found)?;
         if self.dry_run {
             return Ok(found);
         }
-        let set = AddressesSet([addresses(&found), addresses(&unlisted)].concat());
+        let set = AddressesSet([address_updates(&found), address_updates(&unlisted)].concat());
         let deadline = globals.deadline();
         let send = |address: &String| ask_cluster(std::slice::from_ref(address), &set, deadline);
         for answer in in_parallel(&all, send) {
@@ -299,7 +299,7 @@ fn unlisted(table: &NodeTable, found: &[LocatedNode]) -> Vec<LocatedNode> {
 
 /// Builds the address updates for `found`. An address that is already in its row is included too, because another node
 /// or group 0 may still lack it.
-fn addresses(found: &[LocatedNode]) -> Vec<NodeAddress> {
+fn address_updates(found: &[LocatedNode]) -> Vec<NodeAddress> {
     let address = |(row, address): &LocatedNode| match row.address == *address {
         true => NodeAddress::of(row),
         false => NodeAddress::next(row, address.clone()),

@@ -85,7 +85,7 @@ impl<'a> Refill<'a> {
     }
 
     /// Returns the number of groups that still need a new replica and can get one.
-    pub(super) fn left_count(&self) -> usize {
+    pub(super) fn pending_count(&self) -> usize {
         self.pending.len()
     }
 
@@ -188,7 +188,9 @@ impl<'a> Refill<'a> {
         // replica the group expects on the node.
         let mut seen = target.plan(Some(ReplicaNumber::default()))?;
         if let Replacement::Done { replica } = seen
-            && !self.has(group, replica).map_err(LeaderError::Failed)?
+            && !self
+                .has_replica(group, replica)
+                .map_err(LeaderError::Failed)?
         {
             seen = target.plan(Some(replica))?;
         }
@@ -199,7 +201,7 @@ impl<'a> Refill<'a> {
     }
 
     /// Returns whether the new node has the given replica of `group`.
-    fn has(&self, group: GroupId, replica: ReplicaNumber) -> Result<bool, Failure> {
+    fn has_replica(&self, group: GroupId, replica: ReplicaNumber) -> Result<bool, Failure> {
         let request = StatusRequest {
             from_group: group,
             groups_max: 1,

@@ -75,7 +75,7 @@ impl Replace {
         reject_wildcard_address(&self.new)?;
         let (address, globals) = (self.new.to_string(), &with_members(globals)?);
         let map = read_map(globals)?;
-        let table = any_table(globals, &map);
+        let table = fetch_any_table(globals, &map);
         let numbered = with_given_up(map.clone(), table.as_ref());
         let new = info_of(globals, &address)?;
         let old = self.lost_node(&numbered, &new)?;
@@ -130,7 +130,7 @@ impl Replace {
             old_address: old.address.clone(),
             new_address: address.clone(),
             groups: refill.group_count(),
-            left: refill.left_count(),
+            left: refill.pending_count(),
         };
         console.result(&report, |report| text(report, self.change_options.dry_run));
         Ok(Exit::Done)
@@ -294,7 +294,7 @@ fn with_obstacle(globals: &Globals, old: &MapNode, failure: Failure) -> Failure 
 
 /// Fetches the node table from the first endpoint of this cluster that has a copy. Unlike reading the table from the
 /// leader, this needs no quorum.
-fn any_table(globals: &Globals, map: &Map) -> Option<NodeTable> {
+fn fetch_any_table(globals: &Globals, map: &Map) -> Option<NodeTable> {
     let endpoints = globals.addresses();
     let mut known = endpoints.iter().filter_map(|address| {
         fetch_table(address, globals.deadline().share(endpoints.len())).ok()?

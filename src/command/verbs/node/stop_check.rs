@@ -30,7 +30,7 @@ use std::time::Duration;
 const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// A voter is not counted if its leader has not heard from it for this long, even if its node answers this command.
-const SILENT_MS: u64 = 1_000;
+const SILENCE_MS_MAX: u64 = 1_000;
 
 /// Say whether nodes can be stopped now (exit 0), or which groups would stop (exit 10)
 #[derive(Args, Debug)]
@@ -148,7 +148,7 @@ fn stopping(
         let can_store = !was_full && !cannot_store(first, it) && !cannot_store(snapshot, it);
         is_up_to_date(it, commit)
             && can_store
-            && !reports(snapshot, it, Code::MemberBehind)
+            && !has_problem(snapshot, it, Code::MemberBehind)
             && !draining.contains(&it.node)
     };
     let stopping = |it: Outage| StoppingGroup {
@@ -170,7 +170,7 @@ fn unrebuildable(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u32> {
     let runs_there = |it: &MemberOverview<'_>| {
         nodes.contains(&it.node) && it.status.is_some_and(|own| own.stopped.is_none())
     };
-    let has_lost = |it: &MemberOverview<'_>| reports(snapshot, it, Code::KeptEntriesLost);
+    let has_lost = |it: &MemberOverview<'_>| has_problem(snapshot, it, Code::KeptEntriesLost);
     let groups = GroupOverview::all(snapshot).into_iter();
     let groups =
         groups.filter(|it| it.members.iter().any(has_lost) && it.members.iter().any(runs_there));
@@ -194,7 +194,7 @@ fn rewriting(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u16> {
 
 /// Returns whether the member's node reports the health problem `code` for the member's replica. A replica whose state
 /// machine is being rebuilt is reported as `MemberBehind`.
-fn reports(snapshot: &ClusterSnapshot, member: &MemberOverview<'_>, code: Code) -> bool {
+fn has_problem(snapshot: &ClusterSnapshot, member: &MemberOverview<'_>, code: Code) -> bool {
     let mut reasons = snapshot
         .status(member.node)
         .into_iter()
@@ -211,7 +211,7 @@ fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
             && voter.match_index.is_none_or(|it| it >= commit)
             && voter
                 .silent_ms
-                .is_none_or(|silent_ms| silent_ms < SILENT_MS)
+                .is_none_or(|silent_ms| silent_ms < SILENCE_MS_MAX)
     })
 }
 

@@ -111,12 +111,12 @@ fn require_confirmation(
     summary.map_or(Ok(None), |summary| {
         Err(Failure::new(Code::Unconfirmed)
             .with("queue", queue.name())
-            .with("would remove", items(lost(&summary)))
+            .with("would remove", count_text(lost(&summary)))
             .remedy("repeat with --yes"))
     })
 }
 
-fn items(count: u64) -> String {
+fn count_text(count: u64) -> String {
     counted(usize::try_from(count).unwrap_or(usize::MAX), "item")
 }
 
@@ -128,7 +128,7 @@ fn report(context: Context<'_>, queue: &str, done: &str, count: Option<u64>) {
         item_count: count.unwrap_or(0),
     };
     context.console.result(&report, |_| match count {
-        Some(count) => format!("{done} {}", items(count)),
+        Some(count) => format!("{done} {}", count_text(count)),
         None => format!("there is no queue {queue}: nothing was changed"),
     });
 }

@@ -45,7 +45,7 @@ impl<'a> Context<'a> {
             false => failure,
         })?;
         let endpoints = self.globals.addresses();
-        let queues = keyspaces::typed(&client, &endpoints, self.keyspace, deadline)?;
+        let queues = keyspaces::typed_keyspace(&client, &endpoints, self.keyspace, deadline)?;
         Ok(Connection {
             context: self,
             client,
@@ -66,7 +66,7 @@ impl Connection<'_> {
             |option| format!("margay keyspace create NAME --machine queue --options {option}");
         match error.into() {
             QueueError::Call(error) => {
-                keyspaces::failure(&self.client, &endpoints, keyspace, error)
+                keyspaces::machine_call_failure(&self.client, &endpoints, keyspace, error)
             }
             QueueError::Refused(why @ Refused::ItemTooLarge { .. }) => refused(why)
                 .remedy("store it elsewhere and push its address, or allow larger items:")

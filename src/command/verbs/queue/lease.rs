@@ -46,7 +46,7 @@ impl<'a> Lease<'a> {
     }
 
     /// Returns the time until which the command may run, because no other worker can get the item before then.
-    pub(super) fn sure_until_ns(&self) -> u64 {
+    pub(super) fn safe_until_ns(&self) -> u64 {
         let end_ns = reliable_until_ns(self.confirmed_ns, self.time);
         end_ns
             .min(self.taker.expiry_ns())

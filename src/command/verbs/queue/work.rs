@@ -16,7 +16,7 @@
 //! `ISOLATED_TRY` on, so that another crash does not use up the tries of other items. If the other workers stay busy
 //! for `ISOLATION_TIMEOUT`, the item runs beside them after all.
 
-use super::super::lock::job::{Job, POLL_PAUSE, Stage, not_started};
+use super::super::lock::job::{Job, POLL_PAUSE, Stage, report_not_started};
 use super::super::lock::signals::{ENDING, Signals};
 use super::context::{Connection, Context, queue_name};
 use super::isolation_lock::IsolationLock;
@@ -169,7 +169,7 @@ impl Work {
                 self.count.unwrap_or(u64::MAX),
             )?);
         }
-        context.console.yield_output();
+        context.console.reserve_output();
         let connection = context.connect()?;
         let mut worker = Worker {
             work: self,
@@ -190,7 +190,7 @@ impl Work {
             return Ok(Exit::Done);
         };
         drop(worker);
-        std::process::exit(not_started(context.console, &self.command, &error))
+        std::process::exit(report_not_started(context.console, &self.command, &error))
     }
 }
 
@@ -208,10 +208,10 @@ impl Worker<'_> {
             let item = &taken.items[0];
             let lease = Lease::new(self.queue.clone(), &taker, taken.fence, self.work.lease);
             let end = match self
-                .key_of(&taken)
+                .fetch_key(&taken)
                 .map(|key| self.prepare(taken.fence, item, key))
             {
-                Some(Ok(job)) => self.watch(job, lease),
+                Some(Ok(job)) => self.supervise(job, lease),
                 Some(Err(error)) => JobOutcome::NotRunnable(error),
                 None => JobOutcome::NotStarted,
             };
@@ -333,7 +333,7 @@ impl Worker<'_> {
     /// Fetches the item's unique key for `MARGAY_ITEM_KEY`. Returns `Some(None)` if the cluster refuses the request, as
     /// it does if the state machine is too old to provide keys. Returns `None` after any other error, and the item must
     /// then be put back.
-    fn key_of(&self, taken: &Taken) -> Option<Option<ItemKey>> {
+    fn fetch_key(&self, taken: &Taken) -> Option<Option<ItemKey>> {
         match self.queue.keys(taken) {
             Ok(keys) => Some(keys.first().copied()),
             Err(QueueError::Call(ClientError::Refused(_))) => Some(None),
@@ -363,7 +363,7 @@ impl Worker<'_> {
 
     /// Supervises a job until it ends. The job's guard, a helper process, kills the job when the lease may have ended,
     /// even if this process is stopped.
-    fn watch(&mut self, mut job: Job, mut lease: Lease<'_>) -> JobOutcome {
+    fn supervise(&mut self, mut job: Job, mut lease: Lease<'_>) -> JobOutcome {
         let mut grace = None;
         let until = Deadline::after(self.work.job_timeout.unwrap_or(Duration::MAX));
         loop {
@@ -372,7 +372,7 @@ impl Worker<'_> {
             if !job.was_allowed() && (!is_held || self.note_signals()) {
                 return JobOutcome::NotStarted;
             }
-            job.allow(lease.sure_until_ns());
+            job.allow(lease.safe_until_ns());
             // After the deadline, the exit status cannot be trusted: a command may exit with 0 although some of its
             // processes were killed.
             let has_ended_in_time = matches!(

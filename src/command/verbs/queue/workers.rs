@@ -5,7 +5,7 @@
 
 use super::super::lock::job::POLL_PAUSE;
 use super::super::lock::signals::Signals;
-use crate::local::parent::own_program;
+use crate::local::parent::child_command;
 use margay_engine::codes::{Code, Failure};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process};
@@ -72,7 +72,7 @@ fn start(runs: u64, lock_file: &str) -> io::Result<Child> {
     if let Some(at) = words.iter().position(|it| it == "--parent") {
         words.drain(at..at + 2);
     }
-    own_program(&[])?
+    child_command(&[])?
         .args(words)
         .args(["--share", &runs.to_string(), "--floor", lock_file])
         .args(command)

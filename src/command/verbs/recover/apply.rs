@@ -14,7 +14,7 @@
 use super::lost_nodes::{announce_losses, require_no_other_loss, require_silent};
 use super::nodes;
 use super::report::Summary;
-use super::steps::{PAUSE, Runner, ask_with_retries, evaluate_answer, unknown};
+use super::steps::{PAUSE, Runner, ask_with_retries, evaluate_answer, unknown_outcome};
 use super::survivors::{self, GROUPS_AT_ONCE};
 use super::system::record_recovery;
 use crate::cluster::{LossPolicy, NamedNode, attempts, in_parallel};
@@ -234,7 +234,7 @@ impl Apply {
         }
 
         let keeper = kept.iter().find(|it| it.group == 0).map_or(0, |it| it.node);
-        let runner = runner.with_promises(NodeId::new(keeper))?;
+        let runner = runner.acquire_ballot(NodeId::new(keeper))?;
         // Now that the nodes have promised the ballot, no other run can change a replica. Read the replicas again, and
         // check that the choices are unchanged.
         let groups: Vec<GroupId> = all_survivors
@@ -273,7 +273,7 @@ impl Apply {
             may_lose_committed: self.lose_committed,
             may_start_empty: self.empty,
             restart_nodes: match self.empty {
-                true => survivors::named(GroupId::SYSTEM, runner)?.restart_nodes(),
+                true => survivors::collect_known(GroupId::SYSTEM, runner)?.restart_nodes(),
                 false => Vec::new(),
             },
         })
@@ -399,14 +399,14 @@ fn carry_out(
     choice: Choice,
 ) -> Result<(), Failure> {
     match choice {
-        Choice::Keep(node, last) => take_over(runner, survivors, node, last),
+        Choice::Keep(node, last) => force_leader(runner, survivors, node, last),
         Choice::Empty(node) => start_empty(runner, survivors.group, node),
         Choice::Done => Ok(()),
     }
 }
 
 /// Makes the other replicas stop taking part in the group, and makes the replica on `node` the leader.
-fn take_over(
+fn force_leader(
     runner: &Runner<'_>,
     survivors: &GroupSurvivors,
     node: NodeId,
@@ -431,9 +431,9 @@ fn start_empty(runner: &Runner<'_>, group: GroupId, node: NodeId) -> Result<(), 
     let address = runner.nodes.up.get(&node).map_or("", String::as_str);
     for () in attempts(deadline, PAUSE) {
         let answer = ask_with_retries(address, &request, deadline);
-        let answer = answer.map_err(|error| unknown(group, &name, &error))?;
+        let answer = answer.map_err(|error| unknown_outcome(group, &name, &error))?;
         evaluate_answer(group, &name, &answer)?;
-        if survivors::named(group, runner)?.leader().is_some() {
+        if survivors::collect_known(group, runner)?.leader().is_some() {
             return Ok(());
         }
     }

@@ -26,7 +26,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 /// # Errors
 /// Fails with the name of a node that is still running.
 pub(super) fn require_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(), Failure> {
-    let (nodes, poll) = (runner.nodes, || heard_of(lost, runner));
+    let (nodes, poll) = (runner.nodes, || find_connected(lost, runner));
     let Some((survivor, heard)) = retry(
         Deadline::after(SILENCE_TIMEOUT),
         PAUSE,
@@ -41,7 +41,7 @@ pub(super) fn require_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(),
 }
 
 /// Warns if a plan treats a node as down although a surviving node is still connected to it.
-pub(super) fn warn_of_heard(
+pub(super) fn warn_if_connected(
     all_survivors: &[GroupSurvivors],
     runner: &Runner<'_>,
     console: &Console,
@@ -52,7 +52,7 @@ pub(super) fn warn_of_heard(
         .copied()
         .collect();
     if !silent.is_empty()
-        && let Some((survivor, heard)) = heard_of(&Vec::from_iter(silent), runner)
+        && let Some((survivor, heard)) = find_connected(&Vec::from_iter(silent), runner)
     {
         let (survivor, heard) = (runner.nodes.name(survivor), runner.nodes.name(heard));
         let doubt = "unless that has failed just now, only this host cannot reach it, and this plan is wrong";
@@ -61,7 +61,7 @@ pub(super) fn warn_of_heard(
 }
 
 /// Returns a surviving node together with one of the `silent` nodes to which it is connected, if such a pair exists.
-fn heard_of(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, NodeId)> {
+fn find_connected(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, NodeId)> {
     runner.nodes.up.iter().find_map(|(survivor, address)| {
         let heard = ask_pooled(address, &QuorumsRequest, runner.deadline())
             .ok()?

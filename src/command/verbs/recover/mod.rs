@@ -26,7 +26,7 @@ mod system;
 use crate::terminal::{Console, Globals, Outcome};
 use apply::Apply;
 use clap::{Args, Subcommand};
-use lost_nodes::warn_of_heard;
+use lost_nodes::warn_if_connected;
 use margay_engine::codes::Exit;
 use margay_types::GroupId;
 use report::{Report, Summary};
@@ -62,13 +62,13 @@ impl Recover {
                 let runner = Runner::without_ballot(&nodes, globals.timeout());
                 match plan.group {
                     Some(group) => {
-                        let survivors = survivors::named(GroupId::new(group), &runner)?;
-                        warn_of_heard(std::slice::from_ref(&survivors), &runner, console);
+                        let survivors = survivors::collect_known(GroupId::new(group), &runner)?;
+                        warn_if_connected(std::slice::from_ref(&survivors), &runner, console);
                         console.result(&Report::new(&survivors, &nodes), Report::text);
                     }
                     None => {
                         let stuck = survivors::all_stuck(&runner)?;
-                        warn_of_heard(&stuck, &runner, console);
+                        warn_if_connected(&stuck, &runner, console);
                         console.result(&Summary::new(&stuck, &nodes), Summary::text);
                     }
                 }

@@ -21,7 +21,7 @@ const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns an error if a request failed because of TLS, for example an expired certificate or a different TLS mode. The
 /// node that refused must not count as lost: it has its data, and may be part of a majority that is still working.
-fn alive_but_refusing(error: OperatorError) -> Option<Failure> {
+fn tls_failure(error: OperatorError) -> Option<Failure> {
     let failure = endpoint_failure(error);
     let remedy = "a node runs there, so it is not lost: mend its TLS, or stop it";
     (failure.code() == Code::TlsRefused).then(|| failure.remedy(remedy))
@@ -39,7 +39,7 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
     let mut nodes = Nodes::default();
     if let Ok(map) = &first {
         nodes.cluster = map.cluster;
-        nodes.learn(map.clone());
+        nodes.learn_map(map.clone());
     }
     let (mut asked, mut answers) = (BTreeSet::new(), Vec::new());
     // A surviving node that was offline may know outdated addresses. Repeat until the answers reveal no new address.
@@ -53,7 +53,7 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
         let found = in_parallel(&new, |address| {
             let info = match ask(address, &NodeInfoRequest, node_deadline) {
                 Ok(info) => info,
-                Err(error) => return alive_but_refusing(error).map(Err),
+                Err(error) => return tls_failure(error).map(Err),
             };
             let table = fetch_table(address, node_deadline).ok().flatten();
             let map = ask(address, &MapRequest, node_deadline).ok();
@@ -62,7 +62,7 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
         for found in found.into_iter().flatten() {
             let (address, info, map, table) = found?;
             if nodes.admit(&info) {
-                map.into_iter().for_each(|map| nodes.learn(map));
+                map.into_iter().for_each(|map| nodes.learn_map(map));
                 table.into_iter().for_each(|table| nodes.learn_table(table));
                 answers.push((address, info));
             }

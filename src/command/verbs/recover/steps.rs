@@ -54,22 +54,22 @@ impl<'a> Runner<'a> {
     ///
     /// # Errors
     /// Fails if a concurrent run has obtained a promise for a higher ballot, or if a node does not answer.
-    pub(super) fn with_promises(self, keeper: NodeId) -> Result<Self, Failure> {
+    pub(super) fn acquire_ballot(self, keeper: NodeId) -> Result<Self, Failure> {
         let ballot = self
-            .promises()?
+            .request_promises()?
             .next(RandomState::new().hash_one(0))
             .kept_by(keeper);
         let run = Run::new(self.run.cluster, ballot);
         let runner = Self { run, ..self };
-        match runner.promises()? {
-            promised if promised > ballot => Err(outvoted(promised)),
+        match runner.request_promises()? {
+            promised if promised > ballot => Err(superseded(promised)),
             _ => Ok(runner),
         }
     }
 
     /// Asks all reachable nodes to promise this runner's ballot. Returns the highest ballot that any of them has
     /// promised.
-    fn promises(&self) -> Result<Ballot, Failure> {
+    fn request_promises(&self) -> Result<Ballot, Failure> {
         let addresses: Vec<&String> = self.nodes.up.values().collect();
         let (request, deadline) = (RecoveryPromise(self.run), self.deadline());
         let answers = in_parallel(&addresses, |address| {
@@ -137,7 +137,7 @@ impl<'a> Runner<'a> {
         let answer = retry(deadline, PAUSE, attempt, |it| {
             matches!(it, Ok(RecoveryAnswer::Step(ReplicaRecovered::Led)))
         });
-        let answer = answer.map_err(|error| unknown(group, &name, &error))?;
+        let answer = answer.map_err(|error| unknown_outcome(group, &name, &error))?;
         evaluate_answer(group, &name, &answer)
     }
 }
@@ -168,7 +168,7 @@ pub(super) fn evaluate_answer(
         RecoveryAnswer::Step(ReplicaRecovered::Done) => return Ok(true),
         RecoveryAnswer::Step(ReplicaRecovered::NoReplica) => return Ok(false),
         RecoveryAnswer::Step(ReplicaRecovered::RulesNeeded(it)) => return Err(rules_needed(*it)),
-        RecoveryAnswer::Outvoted(ballot) => return Err(outvoted(*ballot).with("group", group)),
+        RecoveryAnswer::Outvoted(ballot) => return Err(superseded(*ballot).with("group", group)),
         RecoveryAnswer::Step(ReplicaRecovered::Led) => "the group has a leader by now".to_owned(),
         RecoveryAnswer::Step(ReplicaRecovered::TooDamaged) => {
             format!("too much of the replica on {node} is lost: keep another one")
@@ -193,14 +193,14 @@ pub(super) fn rules_needed(rules: Rules) -> Failure {
         .remedy("put them in force: margay upgrade finalize")
 }
 
-fn outvoted(ballot: Ballot) -> Failure {
+fn superseded(ballot: Ballot) -> Failure {
     refused::because("another `recover apply` is under way")
         .with("its ballot", ballot)
         .remedy("let that one finish; then `margay recover plan` shows what is left")
 }
 
 /// Returns the error for an action whose outcome is unknown. The replica may still complete the action on its own.
-pub(super) fn unknown(group: GroupId, node: &str, error: &OperatorError) -> Failure {
+pub(super) fn unknown_outcome(group: GroupId, node: &str, error: &OperatorError) -> Failure {
     let reason = match is_not_ready(error) {
         true => "its node is still at work, or waits for an election timeout to pass".to_owned(),
         false => error.to_string(),

@@ -19,9 +19,12 @@ pub(super) const GROUPS_AT_ONCE: usize = 16;
 /// Collects the surviving replicas of a group, and checks that the group exists.
 ///
 /// # Errors
-/// Fails if [`of`] fails, or if no replica was found and the cluster map does not have the group either.
-pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failure> {
-    let survivors = of(group, runner)?;
+/// Fails if [`collect`] fails, or if no replica was found and the cluster map does not have the group either.
+pub(super) fn collect_known(
+    group: GroupId,
+    runner: &Runner<'_>,
+) -> Result<GroupSurvivors, Failure> {
+    let survivors = collect(group, runner)?;
     if let Some(map) = runner
         .nodes
         .map
@@ -37,7 +40,7 @@ pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivor
 /// forced recovery.
 ///
 /// # Errors
-/// Fails if the groups cannot be listed, or if [`of`] fails for a group.
+/// Fails if the groups cannot be listed, or if [`collect`] fails for a group.
 pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<GroupSurvivors>, Failure> {
     let groups = nodes::groups(runner.nodes, runner.deadline())?.into_iter();
     let unled: Vec<GroupId> = groups.filter(|(_, led)| !led).map(|(id, _)| id).collect();
@@ -50,13 +53,14 @@ pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<GroupSurvivors>, Fail
 /// Collects the surviving replicas of each of `groups`.
 ///
 /// # Errors
-/// Fails if [`named`] fails for any of the groups.
+/// Fails if [`collect_known`] fails for any of the groups.
 pub(super) fn all_of(
     groups: &[GroupId],
     runner: &Runner<'_>,
 ) -> Result<Vec<GroupSurvivors>, Failure> {
     let chunks = groups.chunks(GROUPS_AT_ONCE);
-    let all_survivors = chunks.flat_map(|it| in_parallel(it, |group| named(*group, runner)));
+    let all_survivors =
+        chunks.flat_map(|it| in_parallel(it, |group| collect_known(*group, runner)));
     all_survivors.collect()
 }
 
@@ -65,7 +69,7 @@ pub(super) fn all_of(
 /// # Errors
 /// Fails if the cluster version in force is too old for recoveries, or if a node that was reachable a moment ago cannot
 /// report its replica.
-fn of(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failure> {
+fn collect(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failure> {
     let inspect = RecoveryAction::Step(RecoverStep::Look);
     let up: Vec<&String> = runner.nodes.up.values().collect();
     let answers = in_parallel(&up, |at| runner.ask(at, group, Stamp::default(), inspect));

@@ -5,7 +5,7 @@
 //! the cluster's nodes.
 
 use super::nodes;
-use super::steps::{Runner, unknown};
+use super::steps::{Runner, unknown_outcome};
 use super::survivors;
 use crate::cluster::node_tables::merge_tables;
 use crate::terminal::Console;
@@ -34,7 +34,7 @@ pub(super) fn record_recovery(
             ));
         }
     };
-    if survivors::named(GroupId::SYSTEM, runner)?.is_stuck() {
+    if survivors::collect_known(GroupId::SYSTEM, runner)?.is_stuck() {
         unrecorded("group 0 is not recovered");
         return Ok(());
     }
@@ -52,6 +52,6 @@ pub(super) fn record_recovery(
             unrecorded("the rules in force are older than version 6");
             Ok(())
         }
-        Err(error) => Err(unknown(GroupId::SYSTEM, "its leader", &error)),
+        Err(error) => Err(unknown_outcome(GroupId::SYSTEM, "its leader", &error)),
     }
 }

@@ -5,7 +5,7 @@
 
 use super::wait_logger::{WaitLogger, in_one_line};
 use crate::local::heartbeat::HeartbeatReceiver;
-use crate::local::parent::own_program;
+use crate::local::parent::child_command;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::service_state::{ChildReport, report_child};
@@ -30,7 +30,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(8);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much the child's `oom_score_adj` is raised, so that the kernel kills the child before the node when memory runs
 /// out. The node's systemd unit sets -900.
-const OOM_SCORE_ABOVE: i32 = 900;
+const OOM_SCORE_INCREASE: i32 = 900;
 const OOM_SCORE_MAX: i32 = 1_000;
 const STARTING: &str = "is starting";
 
@@ -105,7 +105,7 @@ impl Child {
         arguments: &[String],
         is_outdated: impl Fn() -> bool,
     ) -> io::Result<Option<String>> {
-        let mut command = own_program(&Vec::from_iter(arguments.iter().map(String::as_str)))?;
+        let mut command = child_command(&Vec::from_iter(arguments.iter().map(String::as_str)))?;
         let heartbeat = HeartbeatReceiver::of(command.stdout(Stdio::null()))?;
         let mut silent_polls: Option<u32> = None;
         let mut polls: u64 = 0;
@@ -155,7 +155,7 @@ impl Child {
         silent_polls: Option<u32>,
     ) -> Option<u32> {
         let verb = &self.verb;
-        match (heartbeat.last(), silent_polls) {
+        match (heartbeat.take_latest(), silent_polls) {
             (Some(report), _) => {
                 report_child(verb, report);
                 Some(0)
@@ -211,7 +211,7 @@ fn raise_oom_score(process: u32) {
     if let Ok(Ok(score)) = fs::read_to_string(&path).map(|it| it.trim().parse::<i32>()) {
         let _ = fs::write(
             path,
-            (score + OOM_SCORE_ABOVE).min(OOM_SCORE_MAX).to_string(),
+            (score + OOM_SCORE_INCREASE).min(OOM_SCORE_MAX).to_string(),
         );
     }
 }

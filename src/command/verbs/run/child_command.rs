@@ -79,7 +79,7 @@ impl ChildCommand {
             Some(security) => command.add_tls(security),
             None => command.add("--tls", "off"),
         }
-        command.read(door)?;
+        command.check_options(door)?;
         let (_, admission) = command.admission()?;
         for address in &door.listen {
             let allowed = admission.check_listen_address(*address);
@@ -186,7 +186,7 @@ impl ChildCommand {
 
     /// Checks the options that are specific to a door or to a gateway. For a door, also stores the keyspace and the URL
     /// in `self.etcd`.
-    fn read(&mut self, door: &DoorConfig) -> Result<(), Failure> {
+    fn check_options(&mut self, door: &DoorConfig) -> Result<(), Failure> {
         if self.verb() == "gateway" {
             if door.listen.len() > 1 {
                 let failure = Failure::new(Code::ValueRefused).with("setting", "gateway.listen");

@@ -8,11 +8,13 @@
 use super::cluster_name;
 use super::wait_logger::WaitLogger;
 use crate::cluster::in_parallel;
-use crate::local::data_directory::{CONTACTED_FILE, failed, require_formatted};
+use crate::local::data_directory::{CONTACTED_FILE, io_failure, require_formatted};
 use crate::local::identity;
 use crate::local::marker::Marker;
 use crate::terminal::{Console, Globals};
-use crate::verbs::bootstrap::founder::{FAR_AHEAD, Founder, is_far_ahead, require_founding_open};
+use crate::verbs::bootstrap::founder::{
+    FAR_AHEAD_REASON, Founder, is_far_ahead, require_founding_open,
+};
 use crate::verbs::format;
 use margay_client::operator::{Deadline, resolve, set_local_route};
 use margay_engine::codes::{Code, Failure};
@@ -51,9 +53,9 @@ impl Founding {
             if !is_member(&config.data) {
                 let failure =
                     Failure::new(Code::ValueRefused).with("setting", "cluster.found_until");
-                return Err(failure.with("reason", FAR_AHEAD).remedy(remedy));
+                return Err(failure.with("reason", FAR_AHEAD_REASON).remedy(remedy));
             }
-            tracing::warn!(code = %Code::DoubtfulValue, "{FAR_AHEAD}: {remedy}");
+            tracing::warn!(code = %Code::DoubtfulValue, "{FAR_AHEAD_REASON}: {remedy}");
         }
         Ok(Some(Self {
             founder: Founder::new(founding)?,
@@ -70,7 +72,7 @@ impl Founding {
             return Ok(());
         }
         // Never format under systemd, where an empty directory may be the mount point of a disk that was not mounted.
-        let refusal = match systemd::runs_this_process() {
+        let refusal = match systemd::is_service() {
             true => Some("systemd runs this node"),
             false => require_founding_open(self.config.until_seconds).err(),
         };
@@ -81,7 +83,7 @@ impl Founding {
         }
         format::format(
             data,
-            format::random_incarnation().map_err(|it| failed(data, &it))?,
+            format::random_incarnation().map_err(|it| io_failure(data, &it))?,
         )?;
         tracing::info!(
             "formatted {}, as `cluster.found_until` permits",
@@ -102,7 +104,7 @@ impl Founding {
     /// `margay bootstrap`, `node join` or `node replace`.
     pub(super) fn run(&self, data: &Path, globals: &Globals) {
         let was_blank = !is_member(data);
-        self.found(data, &Console::new(globals));
+        self.found_cluster(data, &Console::new(globals));
         self.contact.remove();
         // If the node was already a member at startup, the startup has logged this warning.
         if let Some((code, text)) =
@@ -113,7 +115,7 @@ impl Founding {
     }
 
     /// Repeats the founding attempt until the node belongs to a cluster.
-    fn found(&self, data: &Path, console: &Console) {
+    fn found_cluster(&self, data: &Path, console: &Console) {
         let mut waiting = WaitLogger::new(Code::FoundingWaits, "this node stays blank".to_owned());
         waiting.begin();
         let mut attempt: Result<(), Failure> = Ok(());

@@ -135,7 +135,7 @@ impl Run {
                 return Ok(Exit::Done);
             }
         }
-        huge_pages::refuse();
+        huge_pages::disable();
         let (_children, signals) = services.start(
             globals,
             &start.config,

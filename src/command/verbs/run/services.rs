@@ -28,7 +28,7 @@ use std::thread;
 
 /// By default, the door and the gateway together get the node's memory limit divided by this number. Each child's
 /// budget is then clamped to a minimum and a maximum (see `ChildCommand::new`).
-const MEMORY_SHARE: u64 = 4;
+const MEMORY_DIVISOR: u64 = 4;
 /// The least memory that the child processes must leave to the node. A node needs most of this even without any data.
 const NODE_BYTES_MIN: u64 = 128 << 20;
 
@@ -64,7 +64,7 @@ impl Services {
             .chain(memory::limit_bytes());
         let limit_bytes = limits.min().unwrap_or(u64::MAX);
         let share_bytes =
-            limit_bytes / MEMORY_SHARE / config.services.doors().count().max(1) as u64;
+            limit_bytes / MEMORY_DIVISOR / config.services.doors().count().max(1) as u64;
         let commands = config
             .services
             .doors()
@@ -179,7 +179,7 @@ impl Services {
             spawn("child", shards, move || {
                 let command = &services.commands[at];
                 children[at].supervise(
-                    || services.words_when_ready(command, &mut takeover, &permit, &globals),
+                    || services.prepare_start(command, &mut takeover, &permit, &globals),
                     |words| services.has_moved(words),
                 );
             })?;
@@ -211,7 +211,7 @@ impl Services {
 
     /// Returns the command line of a child if the child can start now. Returns `None` while the node is blank, and
     /// right after this call has created the store.
-    fn words_when_ready(
+    fn prepare_start(
         &self,
         command: &ChildCommand,
         takeover: &mut PortConflicts,

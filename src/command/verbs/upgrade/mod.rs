@@ -24,7 +24,7 @@ use margay_types::{NodeId, Rules};
 use margay_wire::admin::{
     LogsReport, MachineOffer, Map, MapNode, MapRequest, Raise, Upgrade as Versions, UpgradeRequest,
 };
-use report::{Report, ReportMachine, ReportNode, text, wanted};
+use report::{Report, ReportMachine, ReportNode, raises_text, text};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Show the versions of a cluster, or put new ones in force
@@ -135,7 +135,7 @@ impl VersionSnapshot {
         })
     }
 
-    fn waited_for(&self) -> impl Iterator<Item = &NodeVersions> {
+    fn included_nodes(&self) -> impl Iterator<Item = &NodeVersions> {
         let seen = self.nodes.iter();
         seen.filter(|seen| !matches!(seen.versions, Err(UnavailableReason::Excluded)))
     }
@@ -152,7 +152,7 @@ impl VersionSnapshot {
     /// as supporting only the first rules, because it could return with any binary.
     fn offered(&self) -> Rules {
         let offers = self
-            .waited_for()
+            .included_nodes()
             .map(|seen| seen.offers().unwrap_or(Rules::FIRST));
         offers.min().unwrap_or(Rules::FIRST)
     }
@@ -160,16 +160,16 @@ impl VersionSnapshot {
     /// Returns the nodes that block the upgrade, because they do not answer or support only older rules than another
     /// node.
     fn behind(&self) -> Vec<NodeId> {
-        let newest = self.waited_for().filter_map(NodeVersions::offers).max();
-        let behind = self.waited_for();
+        let newest = self.included_nodes().filter_map(NodeVersions::offers).max();
+        let behind = self.included_nodes();
         let behind = behind.filter(|seen| seen.offers().is_none() || seen.offers() < newest);
         behind.map(|seen| seen.node.node).collect()
     }
 
     /// Returns whether every node that is not excluded knows that `rules` are in force, and has upgraded all its
     /// groups.
-    fn has_followed(&self, rules: Rules) -> bool {
-        self.waited_for().all(|seen| match &seen.versions {
+    fn all_upgraded_to(&self, rules: Rules) -> bool {
+        self.included_nodes().all(|seen| match &seen.versions {
             Ok(versions) => versions.rules_in_force >= rules && versions.groups_behind == 0,
             Err(UnavailableReason::Older(known)) => *known >= rules,
             Err(UnavailableReason::Silent(_) | UnavailableReason::Excluded) => false,
@@ -193,12 +193,12 @@ impl VersionSnapshot {
     }
 
     fn machine(&self, name: &str) -> ReportMachine {
-        let offers = self.waited_for().map(|seen| seen.machine(name));
+        let offers = self.included_nodes().map(|seen| seen.machine(name));
         let offers: Option<Vec<&MachineOffer>> = offers.collect();
         let offers = offers.unwrap_or_default();
         // Compare only the nodes that report versions. The table of nodes already shows which of the others are too old
         // or do not answer.
-        let reporting = || self.waited_for().filter(|seen| seen.versions.is_ok());
+        let reporting = || self.included_nodes().filter(|seen| seen.versions.is_ok());
         let newest_of = |seen: &NodeVersions| seen.machine(name).map(|offer| offer.newest);
         let newest = reporting().filter_map(newest_of).max();
         let lacking = || reporting().filter(|seen| newest_of(seen) < newest);
@@ -231,13 +231,13 @@ impl VersionSnapshot {
         let machines = self.machines();
         let nodes: Vec<ReportNode> = self.nodes.iter().map(report_node).collect();
         let is_raised = |it: &ReportMachine| {
-            it.in_force >= it.offered && it.lack().is_none() && !it.has_new_types
+            it.in_force >= it.offered && it.mismatch_text().is_none() && !it.has_new_types
         };
         let are_raised = machines.iter().all(is_raised);
         let waiting = self.logs.values().filter(|_| in_force < Rules::KEEPING);
         Report {
             waiting_for_rules: waiting.flat_map(|it| it.keeping_machines.clone()).collect(),
-            is_current: are_raised && self.has_followed(offered) && self.behind().is_empty(),
+            is_current: are_raised && self.all_upgraded_to(offered) && self.behind().is_empty(),
             rules_in_force: in_force.number(),
             rules_offered: offered.number(),
             nodes,
@@ -327,7 +327,7 @@ impl Finalize {
         if !self.yes {
             console.result(&report, text);
             return Err(Failure::new(Code::Unconfirmed)
-                .with("would raise", wanted(&report))
+                .with("would raise", raises_text(&report))
                 .with(
                     "then",
                     "older binaries refuse the directories of these nodes",
@@ -444,7 +444,7 @@ const NEW_BINARY: &str = "start the new binary there; to leave out a dead node: 
 /// raising only what all nodes offer would look like a finished upgrade.
 fn require_same_machines(report: &Report) -> Result<(), Failure> {
     let lacks = report.machines.iter().filter_map(|machine| {
-        let lack = machine.lack()?;
+        let lack = machine.mismatch_text()?;
         Some(format!("{}: {lack}", machine.name))
     });
     let lacks: Vec<String> = lacks.collect();

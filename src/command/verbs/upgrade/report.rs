@@ -76,7 +76,7 @@ impl Report {
 impl ReportMachine {
     /// Describes the nodes that lack the machine's newest version, or else the nodes whose types differ. Returns `None`
     /// if all nodes agree.
-    pub(super) fn lack(&self) -> Option<String> {
+    pub(super) fn mismatch_text(&self) -> Option<String> {
         let Some(version) = self.newest.filter(|_| !self.lacked_by.is_empty()) else {
             return self.types_differ.clone();
         };
@@ -87,7 +87,7 @@ impl ReportMachine {
     }
 }
 
-pub(super) fn wanted(report: &Report) -> String {
+pub(super) fn raises_text(report: &Report) -> String {
     let rules = (report.rules_in_force < report.rules_offered).then(|| {
         format!(
             "rules {} to {}",
@@ -138,7 +138,7 @@ pub(super) fn text(report: &Report) -> String {
             or_dash(machine.in_force.map(|it| it.to_string())),
             or_dash(oldest.map(|(version, group)| format!("{version} (group {group})"))),
             machine
-                .lack()
+                .mismatch_text()
                 .or(machine
                     .has_new_types
                     .then(|| "its types are not in force yet".to_owned()))
@@ -159,7 +159,10 @@ pub(super) fn text(report: &Report) -> String {
     }
     if !report.waiting_for_rules.is_empty() {
         let machines = Vec::from_iter(report.waiting_for_rules.iter().cloned()).join(", ");
-        let (rules, raise) = (Rules::KEEPING, program::commands("margay upgrade finalize"));
+        let (rules, raise) = (
+            Rules::KEEPING,
+            program::rename_commands("margay upgrade finalize"),
+        );
         parts.push(format!(
             "kept commands of {machines} are refused until rules {rules} are in force: {raise}"
         ));

@@ -34,7 +34,7 @@ struct MembersState {
     list: DoorList,
     replica: ReplicaView,
     /// The health problem of a replica whose node is not in the member list. `None` if all such replicas are healthy.
-    unlisted_trouble: Option<String>,
+    unlisted_problem: Option<String>,
     /// The Raft group of the store, and an index that the group's leader has recently applied.
     store: (GroupId, Option<Index>),
 }
@@ -42,7 +42,7 @@ struct MembersState {
 impl Members {
     /// Reads the member list, and starts the threads that keep the list and the health of the replicas up to date.
     /// Blocks until the first list is complete.
-    pub(super) fn follow(
+    pub(super) fn start(
         own: NodeId,
         endpoints: Vec<String>,
         keyspace: &str,
@@ -54,7 +54,7 @@ impl Members {
             state: Mutex::new(MembersState {
                 list: list.clone(),
                 replica: ReplicaView::default(),
-                unlisted_trouble: Some("the replicas were not asked yet".to_owned()),
+                unlisted_problem: Some("the replicas were not asked yet".to_owned()),
                 store: (group, None),
             }),
         });
@@ -77,12 +77,12 @@ impl Members {
                     .entry(node)
                     .or_default()
                     .poll(Some(location), store)
-                    .trouble?;
+                    .problem?;
                 Some(format!(
                     "the replica on node {node} is no listed member, and not healthy: {why}"
                 ))
             });
-            it.state().unlisted_trouble = health_problem;
+            it.state().unlisted_problem = health_problem;
         })?;
         members.repeat("members", LIST_PAUSE, move |it| {
             list.refresh(own, &endpoints);
@@ -118,14 +118,14 @@ impl Members {
 
     /// Returns why this node's replica of the store is unhealthy, or `None` if it is healthy.
     pub(super) fn health_problem(&self) -> Option<String> {
-        self.state().replica.trouble.clone()
+        self.state().replica.problem.clone()
     }
 
     /// Returns why this node's replica is unhealthy. If it is healthy, returns the problem of a replica on a node
     /// outside the member list. A client that checks all listed members would otherwise miss that replica.
-    pub(super) fn any_trouble(&self) -> Option<String> {
+    pub(super) fn any_health_problem(&self) -> Option<String> {
         self.health_problem()
-            .or_else(|| self.state().unlisted_trouble.clone())
+            .or_else(|| self.state().unlisted_problem.clone())
     }
 
     pub(super) fn replica(&self) -> ReplicaView {
@@ -133,7 +133,7 @@ impl Members {
     }
 
     pub(super) fn is_learner(&self) -> bool {
-        !self.state().votes(self.own)
+        !self.state().is_voter(self.own)
     }
 
     /// Returns the member id of the node that leads the store, if that node is known.
@@ -151,7 +151,7 @@ impl Members {
             name: name.to_owned(),
             peer_urls: Vec::new(),
             client_urls: vec![url],
-            is_learner: !state.votes(node),
+            is_learner: !state.is_voter(node),
         };
         state.list.doors(self.own).map(member).collect()
     }
@@ -187,7 +187,7 @@ impl Members {
 impl MembersState {
     /// Returns whether `node` is a voter of the store's group. Prefers the status of the own replica to the cluster
     /// map, because only a replica knows which members are still catching up.
-    fn votes(&self, node: NodeId) -> bool {
+    fn is_voter(&self, node: NodeId) -> bool {
         match &self.replica.status {
             Some(own) => (own.members.iter())
                 .any(|it| it.node == node && it.member_type == MemberType::Active),

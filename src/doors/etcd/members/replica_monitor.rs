@@ -29,7 +29,7 @@ pub(in crate::etcd) struct ReplicaView {
     pub(in crate::etcd) status: Option<GroupStatus>,
     pub(in crate::etcd) leader_changes: u64,
     /// Why the replica is unhealthy, or `None` if it is healthy.
-    pub(super) trouble: Option<String>,
+    pub(super) problem: Option<String>,
 }
 
 impl Default for ReplicaView {
@@ -37,7 +37,7 @@ impl Default for ReplicaView {
         Self {
             status: None,
             leader_changes: 0,
-            trouble: Some("its node has not answered yet".to_owned()),
+            problem: Some("its node has not answered yet".to_owned()),
         }
     }
 }
@@ -76,7 +76,7 @@ impl ReplicaMonitor {
         ReplicaView {
             status,
             leader_changes: self.leader_changes,
-            trouble: asked.err().or(lag),
+            problem: asked.err().or(lag),
         }
     }
 

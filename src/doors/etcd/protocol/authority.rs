@@ -1,8 +1,8 @@
 //! Overwrites the `:authority` header of incoming requests before the HTTP/2 library parses it.
 //!
 //! etcd's Go clients up to 3.5.0 put a URL or a list of endpoints into that header. etcd accepts this, but the library
-//! resets the stream. The proxy does not use the value. So if the value is longer than `KEPT_BYTES_MAX`, each of its
-//! bytes is replaced by the encoding of `X`.
+//! resets the stream. The proxy does not use the value. So if the value is longer than `UNCHANGED_BYTES_MAX`, each of
+//! its bytes is replaced by the encoding of `X`.
 //!
 //! All lengths on the wire stay the same, and the decoded value does not get longer. That matters for HPACK's dynamic
 //! table: with a larger entry, the server could evict an entry that the client still refers to.
@@ -31,7 +31,7 @@ const HUFFMAN_X: u8 = 0xfc;
 
 /// A value up to this length is left unchanged. It cannot be a URL, and its Huffman encoding may have more bytes than
 /// the value has characters, as for `[::1]`. Overwriting would then make the decoded value longer.
-const KEPT_BYTES_MAX: usize = 8;
+const UNCHANGED_BYTES_MAX: usize = 8;
 
 /// The counters of the bytes received and sent on all connections.
 #[derive(Clone, Default)]
@@ -78,7 +78,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
             if piece.filled().is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            self.frames.pass(piece.filled_mut());
+            self.frames.scan(piece.filled_mut());
             self.start.extend_from_slice(piece.filled());
         }
         if !self.start.is_empty() {
@@ -93,7 +93,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
             traffic,
             ..
         } = &mut *self;
-        ready!(pacing.poll_ready(&mut frames.open_count, context));
+        ready!(pacing.poll_ready(&mut frames.data_frames, context));
         let known = buffer.filled().len();
         let bytes_max = if frames.is_other_protocol {
             u64::MAX
@@ -101,7 +101,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
             READ_BYTES_MAX as u64
         };
         ready!(Pin::new(&mut socket.take(bytes_max)).poll_read(context, buffer))?;
-        frames.pass(&mut buffer.filled_mut()[known..]);
+        frames.scan(&mut buffer.filled_mut()[known..]);
         traffic
             .received
             .inc_by((buffer.filled().len() - known) as u64);
@@ -135,7 +135,7 @@ struct FrameScanner {
     preface_bytes: usize,
     is_other_protocol: bool,
     /// The number of data frames that did not end their stream. `Pacing` resets it.
-    open_count: usize,
+    data_frames: usize,
     /// The frame header that is being read.
     head: [u8; 9],
     /// The number of bytes of `head` that have arrived.
@@ -152,7 +152,7 @@ struct FrameScanner {
 }
 
 impl FrameScanner {
-    fn pass(&mut self, bytes: &mut [u8]) {
+    fn scan(&mut self, bytes: &mut [u8]) {
         let mut at = 0;
         while let Some(byte) = bytes.get_mut(at).filter(|_| !self.is_other_protocol) {
             at += 1;
@@ -185,7 +185,7 @@ impl FrameScanner {
         }
         let [a, b, c, kind, flags, ..] = self.head;
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
-        self.open_count += usize::from(kind == DATA && flags & END_STREAM == 0);
+        self.data_frames += usize::from(kind == DATA && flags & END_STREAM == 0);
         match kind {
             HEADERS => {
                 self.is_padded = flags & PADDED != 0;
@@ -261,7 +261,7 @@ impl Field {
             (Meaning::NameIndex, 0) => Self::Before(Text::Name),
             (Meaning::NameIndex, AUTHORITY) => Self::Before(Text::Authority),
             (Meaning::NameIndex, _) => Self::Before(Text::Value),
-            (Meaning::Length(Text::Authority, filler), ..=KEPT_BYTES_MAX) => {
+            (Meaning::Length(Text::Authority, filler), ..=UNCHANGED_BYTES_MAX) => {
                 Self::in_text(Text::Value, filler, number)
             }
             (Meaning::Length(text, filler), _) => Self::in_text(text, filler, number),
@@ -318,7 +318,7 @@ mod tests {
                 conversation(b"http://a:2379", &[7; 10]),
             );
             for piece in bytes.chunks_mut(piece_bytes) {
-                frames.pass(piece);
+                frames.scan(piece);
             }
             assert_eq!(bytes, conversation(&[b'X'; 13], &[HUFFMAN_X; 10]));
         }
@@ -329,7 +329,7 @@ mod tests {
         let mut bytes = conversation(b"http://a:2379", &[7; 10]);
         bytes[1] = b'O';
         let sent = bytes.clone();
-        FrameScanner::default().pass(&mut bytes);
+        FrameScanner::default().scan(&mut bytes);
         assert_eq!(bytes, sent);
     }
 }

@@ -49,7 +49,7 @@ fn number<T: std::str::FromStr>(value: &Value) -> Result<T, String> {
     })
 }
 
-macro_rules! wide_numbers {
+macro_rules! json_as_string {
     ($($number:ty),*) => {$(
         impl Json for $number {
             fn write(&self) -> Value {
@@ -63,7 +63,7 @@ macro_rules! wide_numbers {
     )*};
 }
 
-wide_numbers!(i64, u64);
+json_as_string!(i64, u64);
 
 impl Json for i32 {
     fn write(&self) -> Value {

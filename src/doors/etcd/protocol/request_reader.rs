@@ -70,7 +70,7 @@ impl RequestReader {
     pub(in crate::etcd) async fn next<M: Message>(&mut self) -> Result<Option<M>> {
         self.reservation.resize(self.buffer.len())?;
         loop {
-            if let Some(message) = self.buffered()? {
+            if let Some(message) = self.take_buffered()? {
                 return Ok(Some(message));
             }
             if self.body.is_none() {
@@ -86,7 +86,7 @@ impl RequestReader {
 
     /// Limits the size of an incomplete message in the buffer. This bounds the cost of decoding, which `next` does on
     /// the current thread.
-    pub(in crate::etcd) const fn limit(&mut self, bytes_max: usize) {
+    pub(in crate::etcd) const fn set_buffer_limit(&mut self, bytes_max: usize) {
         self.buffer_bytes_max = bytes_max;
     }
 
@@ -175,17 +175,17 @@ impl RequestReader {
 
     /// Waits for the next message, and returns it with the messages that are already buffered, up to `count` in total.
     /// Returns an empty list when the client has finished sending.
-    pub(in crate::etcd) async fn batch<M: Message>(&mut self, count: usize) -> Result<Vec<M>> {
+    pub(in crate::etcd) async fn next_batch<M: Message>(&mut self, count: usize) -> Result<Vec<M>> {
         let mut messages = Vec::from_iter(self.next().await?);
         while messages.len() < count
-            && let Some(message) = self.buffered()?
+            && let Some(message) = self.take_buffered()?
         {
             messages.push(message);
         }
         Ok(messages)
     }
 
-    fn buffered<M: Message>(&mut self) -> Result<Option<M>> {
+    fn take_buffered<M: Message>(&mut self) -> Result<Option<M>> {
         let had_bytes = self.buffer.len();
         let message = take_message(
             self.dialect,

@@ -41,7 +41,7 @@ const INLINE_ENCODE_BYTES_MAX: usize = 1 << 20;
 const QUEUED_BYTES_MAX: usize = 8 << 10;
 
 /// A large message of a JSON stream gets one `CONTENDED_STALL_TIMEOUT` for each block of this size.
-const WHOLE_PIECE_BYTES: usize = 4 << 20;
+const BYTES_PER_STALL_TIMEOUT: usize = 4 << 20;
 
 /// The body of a response.
 #[derive(Default)]
@@ -60,7 +60,7 @@ impl Body {
     /// Ties the body to its connection. The connection counts as busy until the body is dropped, and `data` counts as
     /// unread until it is sent.
     pub(in crate::etcd) fn attach(&mut self, call_guard: CallGuard, unread: &UnreadCounter) {
-        self.data = self.data.take().map(|it| unread.count(it));
+        self.data = self.data.take().map(|it| unread.track(it));
         self.call_guard = Some(call_guard);
     }
 }
@@ -240,7 +240,7 @@ impl ResponseWriter {
         }
         let encoded = move || encode(dialect, &message, is_stream);
         if bytes <= SMALL_BYTES_MAX {
-            return self.put(Frame::data(encoded().into())).await;
+            return self.send_frame(Frame::data(encoded().into())).await;
         }
         self.is_in_message = true;
         let encoded = match bytes > INLINE_ENCODE_BYTES_MAX {
@@ -249,8 +249,8 @@ impl ResponseWriter {
         };
         match dialect {
             // Some JSON clients treat each HTTP chunk of a stream as one message.
-            Encoding::Json if is_stream => self.put_whole(encoded).await?,
-            Encoding::Json | Encoding::Grpc => self.put_in_pieces(&encoded).await?,
+            Encoding::Json if is_stream => self.send_whole(encoded).await?,
+            Encoding::Json | Encoding::Grpc => self.send_in_pieces(&encoded).await?,
         }
         self.is_in_message = false;
         Ok(())
@@ -274,7 +274,7 @@ impl ResponseWriter {
     /// Sends the queued messages. Call this before waiting for anything else.
     pub(in crate::etcd) async fn flush(&mut self) -> Result<()> {
         match self.take_queued() {
-            Some(frame) => self.put(frame).await,
+            Some(frame) => self.send_frame(frame).await,
             None => Ok(()),
         }
     }
@@ -308,7 +308,7 @@ impl ResponseWriter {
                 while rest.len() > SMALL_BYTES_MAX - piece.len() {
                     let (fitting, behind) = rest.split_at(SMALL_BYTES_MAX - piece.len());
                     piece.extend_from_slice(fitting);
-                    self.put_piece(std::mem::replace(
+                    self.send_piece(std::mem::replace(
                         &mut piece,
                         Vec::with_capacity(SMALL_BYTES_MAX),
                     ))
@@ -318,30 +318,30 @@ impl ResponseWriter {
                 piece.extend_from_slice(rest);
             }
         }
-        self.put_piece(piece).await?;
+        self.send_piece(piece).await?;
         self.is_in_message = false;
         Ok(())
     }
 
-    async fn put_in_pieces(&self, bytes: &[u8]) -> Result<()> {
+    async fn send_in_pieces(&self, bytes: &[u8]) -> Result<()> {
         for piece in bytes.chunks(SMALL_BYTES_MAX) {
-            self.put_piece(piece.to_vec()).await?;
+            self.send_piece(piece.to_vec()).await?;
         }
         Ok(())
     }
 
-    async fn put_piece(&self, piece: Vec<u8>) -> Result<()> {
-        self.with_stall_timeout(1, self.put(Frame::data(piece.into())))
+    async fn send_piece(&self, piece: Vec<u8>) -> Result<()> {
+        self.with_stall_timeout(1, self.send_frame(Frame::data(piece.into())))
             .await
     }
 
-    async fn put_whole(&self, bytes: Vec<u8>) -> Result<()> {
-        let pieces =
-            u32::try_from(bytes.len().div_ceil(WHOLE_PIECE_BYTES)).expect("answers have a limit");
+    async fn send_whole(&self, bytes: Vec<u8>) -> Result<()> {
+        let pieces = u32::try_from(bytes.len().div_ceil(BYTES_PER_STALL_TIMEOUT))
+            .expect("answers have a limit");
         let (held, released) = oneshot::channel();
         let frame = Frame::data(Bytes::from_owner(TrackedBytes { bytes, _held: held }));
         self.with_stall_timeout(pieces, async {
-            self.put(frame).await?;
+            self.send_frame(frame).await?;
             let _ = released.await;
             Ok(())
         })
@@ -401,7 +401,7 @@ impl ResponseWriter {
         }
     }
 
-    async fn put(&self, frame: Frame<Bytes>) -> Result<()> {
+    async fn send_frame(&self, frame: Frame<Bytes>) -> Result<()> {
         self.sender.send(Some(frame)).await.map_err(|_| GONE)
     }
 }

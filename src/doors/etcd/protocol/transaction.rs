@@ -23,8 +23,12 @@ pub(super) fn decode(
         *items += 1;
         match tag {
             1 => txn.compare.push(Compare::decode(field).map_err(malformed)?),
-            2 => txn.success.push(operation(field, limits, depth, items)?),
-            3 => txn.failure.push(operation(field, limits, depth, items)?),
+            2 => txn
+                .success
+                .push(decode_operation(field, limits, depth, items)?),
+            3 => txn
+                .failure
+                .push(decode_operation(field, limits, depth, items)?),
             _ => {}
         }
         let longest = txn
@@ -40,7 +44,7 @@ pub(super) fn decode(
     Ok(txn)
 }
 
-fn operation(
+fn decode_operation(
     mut bytes: Bytes,
     limits: RequestLimits,
     depth: usize,

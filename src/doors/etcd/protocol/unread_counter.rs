@@ -41,7 +41,7 @@ impl UnreadCounter {
         self.own.load(Relaxed) <= OWN_BYTES_MAX || self.all_bytes() <= all_bytes_max
     }
 
-    pub(super) fn count(&self, bytes: Bytes) -> Bytes {
+    pub(super) fn track(&self, bytes: Bytes) -> Bytes {
         if bytes.len() < COUNTED_BYTES_MIN {
             return bytes;
         }
@@ -74,7 +74,7 @@ mod tests {
     fn only_the_connection_that_does_not_read_is_refused() {
         let slow = UnreadCounter::default();
         let answers: Vec<Bytes> = (0..10)
-            .map(|_| slow.count(vec![0; 30_000].into()))
+            .map(|_| slow.track(vec![0; 30_000].into()))
             .collect();
         assert!(slow.allows_call(300_000) && !slow.allows_call(299_999));
         assert!(slow.for_new_connection().allows_call(0));

@@ -135,7 +135,7 @@ impl Export<'_> {
             &mut self.reservation,
         )
         .await?;
-        let (mut small, mut leases) = (self.accounts().await?, BTreeMap::from_iter(leases));
+        let (mut small, mut leases) = (self.read_accounts().await?, BTreeMap::from_iter(leases));
         let mut listing = self.list(&mut leases).await?;
         let stored = |(id, ttl): (i64, u64)| {
             (
@@ -254,7 +254,7 @@ impl Export<'_> {
     }
 
     /// Returns the buckets for users, roles and the authentication settings, all from the same state of the accounts.
-    async fn accounts(&mut self) -> Result<Buckets> {
+    async fn read_accounts(&mut self) -> Result<Buckets> {
         for _ in 0..ACCOUNT_ATTEMPTS {
             let before = self.source.ask(&Overview).await?.value()?;
             let mut buckets = match self.users_and_roles().await {

@@ -5,7 +5,7 @@ use super::member_log::AppliedIndex;
 use super::reader::{Reader, Result, SnapshotError, damaged};
 use super::schema::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, MEMBERS,
-    META, ROLES, USERS, read_key,
+    META, ROLES, USERS, parse_key,
 };
 use crate::etcd::protocol::accounts::{StoredLease, StoredRole, StoredUser};
 use crate::etcd::protocol::messages::{AlarmMember, KeyValue};
@@ -270,7 +270,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
             }
         }
         let mut marks = COMPACTIONS.iter().filter_map(|it| meta.get(it.as_bytes()));
-        let greatest = marks.try_fold(0, |greatest, mark| Some(read_key(mark)?.0.max(greatest)));
+        let greatest = marks.try_fold(0, |greatest, mark| Some(parse_key(mark)?.0.max(greatest)));
         greatest.ok_or_else(|| damaged("its compacted revision cannot be read"))
     }
 
@@ -315,7 +315,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
 
 fn add_change(import: &mut Import, revision_key: &[u8], stored: &KeyValue) -> Result<()> {
     let (revision, is_deletion) =
-        read_key(revision_key).ok_or_else(|| damaged("the revision of a key cannot be read"))?;
+        parse_key(revision_key).ok_or_else(|| damaged("the revision of a key cannot be read"))?;
     let mut pair = Pair::deleted(&stored.key, revision);
     let is_sound = stored.mod_revision.cast_unsigned() == revision
         && (1..=stored.mod_revision).contains(&stored.create_revision)

@@ -158,7 +158,7 @@ impl<F: Read + Seek> Reader<F> {
 
     /// Reads a page together with its overflow pages.
     fn read_page(&mut self, page: u64) -> Result<Vec<u8>> {
-        self.mark(page)?;
+        self.mark_as_read(page)?;
         let (page_bytes, mut bytes) = (self.meta.page_bytes, Vec::new());
         self.file.seek(SeekFrom::Start(page * page_bytes))?;
         self.file
@@ -168,7 +168,7 @@ impl<F: Read + Seek> Reader<F> {
         let further = number::<4>(&bytes, 12).filter(|_| number::<8>(&bytes, 0) == Some(page));
         let further =
             further.ok_or_else(|| damaged(format!("page {page} has the number of another")))?;
-        (1..=further).try_for_each(|it| self.mark(page + it))?;
+        (1..=further).try_for_each(|it| self.mark_as_read(page + it))?;
         self.file
             .by_ref()
             .take(further * page_bytes)
@@ -176,7 +176,7 @@ impl<F: Read + Seek> Reader<F> {
         Ok(bytes)
     }
 
-    fn mark(&mut self, page: u64) -> Result<()> {
+    fn mark_as_read(&mut self, page: u64) -> Result<()> {
         let is_read = usize::try_from(page)
             .ok()
             .filter(|it| *it >= 2)

@@ -44,7 +44,7 @@ pub(super) fn key_of(position: Position, is_deletion: bool) -> Vec<u8> {
 }
 
 /// Parses a key of the bucket `key`. Returns the revision, and whether the change is a deletion.
-pub(super) fn read_key(key: &[u8]) -> Option<(u64, bool)> {
+pub(super) fn parse_key(key: &[u8]) -> Option<(u64, bool)> {
     let (revision, rest) = key.split_first_chunk()?;
     let revision = u64::try_from(i64::from_be_bytes(*revision)).ok()?;
     match rest.strip_prefix(b"_")?.get(8..)? {

@@ -96,7 +96,7 @@ impl Layout {
         let head = [
             meta(0, root, page_count),
             meta(1, root, page_count),
-            finish(2, FREE_LIST, 0, &[]),
+            encode_page(2, FREE_LIST, 0, &[]),
         ]
         .concat();
         Self {
@@ -180,7 +180,7 @@ fn leaf(page: usize, flags: u32, entries: &[Entry]) -> Vec<u8> {
         data.extend_from_slice(key);
         data.extend_from_slice(value);
     }
-    finish(page, LEAF, entries.len(), &[&elements, &data])
+    encode_page(page, LEAF, entries.len(), &[&elements, &data])
 }
 
 fn branch(page: usize, children: &[(Vec<u8>, usize)]) -> Vec<u8> {
@@ -196,7 +196,7 @@ fn branch(page: usize, children: &[(Vec<u8>, usize)]) -> Vec<u8> {
         elements.extend((*child as u64).to_le_bytes());
         data.extend_from_slice(key);
     }
-    finish(page, BRANCH, children.len(), &[&elements, &data])
+    encode_page(page, BRANCH, children.len(), &[&elements, &data])
 }
 
 /// Encodes a meta page. Its transaction id equals its page number, as in a new bbolt file.
@@ -213,11 +213,11 @@ fn meta(page: usize, root: usize, page_count: usize) -> Vec<u8> {
             .map(|it| (it as u64).to_le_bytes())
             .concat(),
     );
-    finish(page, META, 0, &[&meta, &checksum(&meta).to_le_bytes()])
+    encode_page(page, META, 0, &[&meta, &checksum(&meta).to_le_bytes()])
 }
 
 /// Encodes a page from a header and `parts`, padded with zeros to a multiple of the page size.
-fn finish(page: usize, kind: u16, count: usize, parts: &[&[u8]]) -> Vec<u8> {
+fn encode_page(page: usize, kind: u16, count: usize, parts: &[&[u8]]) -> Vec<u8> {
     let pages =
         (HEADER_BYTES + parts.iter().map(|it| it.len()).sum::<usize>()).div_ceil(PAGE_BYTES);
     let count = u16::try_from(count).expect("a node is split before it has that many");

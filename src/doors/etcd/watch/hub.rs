@@ -6,12 +6,12 @@
 
 use super::event::Event;
 use super::history_cache::HistoryCache;
-use super::pull::{PullResult, VALUE_HEAD_BYTES, pull};
+use super::pull::{PullResult, VALUE_PREFIX_BYTES, pull};
 use super::ring::Ring;
 use super::shared_read::SharedRead;
 use crate::Budget;
 use crate::etcd::failure::{Result, TOO_LARGE};
-use crate::etcd::limits::{CATCH_UPS_MAX, PULL_DIVISOR, RING_DIVISOR, WATCH_POOL_DIVISOR};
+use crate::etcd::limits::{CATCH_UPS_MAX, FETCH_DIVISOR, RING_DIVISOR, WATCH_POOL_DIVISOR};
 use crate::etcd::protocol::messages::WatchCreateRequest;
 use margay_client::clock::now_ns;
 
@@ -35,14 +35,14 @@ const POLL: Duration = Duration::from_millis(5);
 pub(in crate::etcd) const RETRY: Duration = Duration::from_millis(100);
 
 /// How many bytes of each value the hub requests if most long values belong to watched keys, as with Kubernetes.
-/// Otherwise it requests only `VALUE_HEAD_BYTES`. Fetching the rest of a value separately costs two more round trips.
-const WATCHED_HEAD_BYTES: u32 = 32 << 10;
+/// Otherwise it requests only `VALUE_PREFIX_BYTES`. Fetching the rest of a value separately costs two more round trips.
+const WATCHED_PREFIX_BYTES: u32 = 32 << 10;
 
-/// The hub skips a revision that is larger than this plus `PULL_BYTES_BY_WATCHER` for each watcher, or larger than the
+/// The hub skips a revision that is larger than this plus `PULL_BYTES_PER_WATCHER` for each watcher, or larger than the
 /// memory budget allows. It is then cheaper for each watcher to read its own part of the revision. Watchers of other
 /// keys also need not wait until a huge deletion has been read.
 const PULL_BYTES_MIN: usize = 8 << 20;
-const PULL_BYTES_BY_WATCHER: usize = 16 << 10;
+const PULL_BYTES_PER_WATCHER: usize = 16 << 10;
 
 pub(in crate::etcd) struct Hub {
     /// The memory for the events that streams are sending to their clients.
@@ -63,9 +63,9 @@ impl Hub {
     pub(in crate::etcd) fn new(budget: Budget) -> Self {
         Self {
             pool: MemoryPool::new(budget.bytes() / WATCH_POOL_DIVISOR),
-            pull_bytes_max: budget.bytes() / PULL_DIVISOR,
+            pull_bytes_max: budget.bytes() / FETCH_DIVISOR,
             catch_ups: Semaphore::new(CATCH_UPS_MAX),
-            ring: Mutex::new(Ring::within(budget.bytes() / RING_DIVISOR)),
+            ring: Mutex::new(Ring::with_limit(budget.bytes() / RING_DIVISOR)),
             history_cache: Mutex::default(),
             situation_reads: SharedRead::new(),
             watcher_added: Notify::new(),
@@ -104,7 +104,7 @@ impl Hub {
     /// Reads events from revision `from` on, for a watcher that is behind the ring. Returns the events, and the
     /// revision through which they are complete. If the history was compacted, the inner `Err` has the compacted
     /// revision.
-    pub(super) async fn history(
+    pub(super) async fn read_history(
         &self,
         store: &Store,
         request: &WatchCreateRequest,
@@ -147,7 +147,9 @@ impl Hub {
             // An empty pool makes the read fail early if the result is too large to be cached.
             let mut reservation = MemoryPool::new(0).reserve();
             // A failure can be ignored, because the watcher repeats the read.
-            let _ = self.history(store, request, from, &mut reservation).await;
+            let _ = self
+                .read_history(store, request, from, &mut reservation)
+                .await;
         }
         pending().await
     }
@@ -172,26 +174,26 @@ impl Hub {
                     self.ring().skip_to(0);
                     *self.history_cache() = HistoryCache::default();
                 }
-                () = Box::pin(self.follow_one(store)) => {}
+                () = Box::pin(self.follow_store(store)) => {}
             }
         }
     }
 
-    async fn follow_one(&self, store: &Store) {
+    async fn follow_store(&self, store: &Store) {
         loop {
             while self.watcher_count() == 0 {
                 self.watcher_added.notified().await;
             }
-            if self.listen(store).await.is_err() {
+            if self.poll_while_watched(store).await.is_err() {
                 sleep(RETRY).await;
             }
         }
     }
 
     /// Opens a session, and polls the store in it until no watchers are left.
-    async fn listen(&self, store: &Store) -> Result<()> {
+    async fn poll_while_watched(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
-        let (mut value_prefix_bytes, mut seen, mut rights_changes) = (VALUE_HEAD_BYTES, None, 0);
+        let (mut value_prefix_bytes, mut seen, mut rights_changes) = (VALUE_PREFIX_BYTES, None, 0);
         loop {
             let began_ns = now_ns();
             let index = self
@@ -227,7 +229,7 @@ impl Hub {
         // Use a private pool, so that watchers that hold memory cannot block the hub.
         let pool = MemoryPool::new(
             self.pull_bytes_max
-                .min(PULL_BYTES_MIN + self.watcher_count() * PULL_BYTES_BY_WATCHER),
+                .min(PULL_BYTES_MIN + self.watcher_count() * PULL_BYTES_PER_WATCHER),
         );
         loop {
             let head = self.ring().head();
@@ -257,7 +259,7 @@ impl Hub {
                     revision,
                     index,
                 }) => {
-                    *value_prefix_bytes = head_bytes_after(&events, |key| ring.is_watched(key))
+                    *value_prefix_bytes = next_prefix_bytes(&events, |key| ring.is_watched(key))
                         .unwrap_or(*value_prefix_bytes);
                     ring.extend(events, through);
                     if through >= revision {
@@ -275,17 +277,17 @@ impl Hub {
 
 /// Chooses how many bytes of each value to request next, by whether most long values in `events` were watched. Returns
 /// `None` if none of the values is long.
-fn head_bytes_after(events: &[Event], is_watched: impl Fn(&[u8]) -> bool) -> Option<u32> {
-    let is_long = |event: &&Event| event.value_bytes > VALUE_HEAD_BYTES as usize;
+fn next_prefix_bytes(events: &[Event], is_watched: impl Fn(&[u8]) -> bool) -> Option<u32> {
+    let is_long = |event: &&Event| event.value_bytes > VALUE_PREFIX_BYTES as usize;
     let votes = events
         .iter()
         .filter(is_long)
         .map(|it| if is_watched(&it.key) { 1 } else { -1 });
     let balance: i64 = votes.reduce(|sum, vote| sum + vote)?;
     Some(if balance >= 0 {
-        WATCHED_HEAD_BYTES
+        WATCHED_PREFIX_BYTES
     } else {
-        VALUE_HEAD_BYTES
+        VALUE_PREFIX_BYTES
     })
 }
 
@@ -298,18 +300,18 @@ mod tests {
         let after = |puts: &[(&'static str, usize)]| {
             let event =
                 |(key, bytes): &(&'static str, usize)| Event::put(key, vec![0; *bytes].into(), 2);
-            head_bytes_after(&puts.iter().map(event).collect::<Vec<_>>(), |key| {
+            next_prefix_bytes(&puts.iter().map(event).collect::<Vec<_>>(), |key| {
                 key == b"watched"
             })
         };
         assert_eq!(after(&[("watched", 512), ("other", 512)]), None);
         assert_eq!(
             after(&[("watched", 4_096), ("other", 9), ("other", 9)]),
-            Some(WATCHED_HEAD_BYTES)
+            Some(WATCHED_PREFIX_BYTES)
         );
         assert_eq!(
             after(&[("watched", 4_096), ("other", 513), ("other", 513)]),
-            Some(VALUE_HEAD_BYTES)
+            Some(VALUE_PREFIX_BYTES)
         );
     }
 }

@@ -39,7 +39,7 @@ impl Index {
 
     /// Returns all watchers of `key`. The result may also contain watchers whose anchor matches but whose range
     /// excludes the key.
-    pub(super) fn near(&self, key: &[u8]) -> impl Iterator<Item = WatcherId> {
+    pub(super) fn candidates(&self, key: &[u8]) -> impl Iterator<Item = WatcherId> {
         let found = self
             .0
             .range(..=key.len())
@@ -84,12 +84,16 @@ mod tests {
                 .iter()
                 .filter(|key| Keys::of_range(&start, end).contains(key))
             {
-                assert_eq!(index.near(key).count(), 1, "{start:?} {end:?} {key:?}");
+                assert_eq!(
+                    index.candidates(key).count(),
+                    1,
+                    "{start:?} {end:?} {key:?}"
+                );
             }
             index.remove(&start, end, (1, 1));
             assert!(index.0.is_empty());
         }
         index.insert(&Bytes::from("pods/"), b"pods0", (1, 1));
-        assert_eq!(index.near(b"podsets/a").count(), 0);
+        assert_eq!(index.candidates(b"podsets/a").count(), 0);
     }
 }

@@ -17,7 +17,7 @@ use margay_types::Index;
 /// How many bytes of each value are requested by default when changes are read for all watchers. The rest is fetched
 /// only if the key is watched. If it fetched every value completely, the proxy could not keep up with writers of long
 /// values.
-pub(super) const VALUE_HEAD_BYTES: u32 = 512;
+pub(super) const VALUE_PREFIX_BYTES: u32 = 512;
 
 /// A pull stops before a further revision would make its result larger than this. gRPC clients accept messages of up to
 /// 4 MiB by default.
@@ -120,7 +120,7 @@ pub(super) async fn pull(
             .chunk_by(|one, other| one.pair.position.revision == other.pair.position.revision)
         {
             let is_omitted = |it: &Change<'_>| {
-                pairs(it).any(|it| it.value_bytes > VALUE_HEAD_BYTES.into())
+                pairs(it).any(|it| it.value_bytes > VALUE_PREFIX_BYTES.into())
                     && !is_wanted(it.pair.key)
             };
             let changes: Vec<(&Change<'_>, bool)> =
@@ -139,7 +139,7 @@ pub(super) async fn pull(
             for (change, is_omitted) in changes {
                 if is_omitted {
                     // A large revision may have more pages of unwanted values, so request less of each value.
-                    query.value_bytes_max = VALUE_HEAD_BYTES;
+                    query.value_bytes_max = VALUE_PREFIX_BYTES;
                 }
                 let is_whole = pairs(change).all(|it| it.value.len() as u64 == it.value_bytes);
                 match is_whole && !is_omitted && taken.is_empty() {

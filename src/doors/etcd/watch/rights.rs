@@ -40,7 +40,7 @@ pub(super) async fn authorize(
 
 /// Checks the caller's right for each watcher in `all`, given as its id, key and range end. Returns the id and the
 /// reason for each watcher that is not allowed.
-pub(super) async fn denied(
+pub(super) async fn find_denied(
     access: StoreAccess<'_>,
     all: Vec<(i64, Bytes, Bytes)>,
 ) -> Vec<(i64, String)> {

@@ -101,7 +101,7 @@ pub(super) struct Ring {
     all: Index,
     /// The watchers against which new events are matched. Unlike `all`, it omits a watcher that has too many pending
     /// events to record, so that the rest of a large revision costs nothing for that watcher.
-    index: Index,
+    matchable: Index,
     watcher_count: usize,
     /// The total size of the keys and range ends of all watchers.
     watched_bytes: usize,
@@ -110,7 +110,7 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    pub(super) fn within(bytes_max: usize) -> Self {
+    pub(super) fn with_limit(bytes_max: usize) -> Self {
         Self {
             bytes_max: Some(bytes_max),
             ..Self::default()
@@ -137,7 +137,7 @@ impl Ring {
 
     /// Returns whether some watcher may want the events of this key.
     pub(super) fn is_watched(&self, key: &[u8]) -> bool {
-        self.all.near(key).next().is_some()
+        self.all.candidates(key).next().is_some()
     }
 
     /// Registers a new stream. Returns its number, and a `Notify` that is signalled when its watchers have pending
@@ -193,8 +193,8 @@ impl Ring {
         }
         self.watcher_count += 1;
         self.watched_bytes += watcher.bytes();
-        for index in [&mut self.all, &mut self.index] {
-            index.insert(
+        for matchable in [&mut self.all, &mut self.matchable] {
+            matchable.insert(
                 &watcher.request.key,
                 &watcher.request.range_end,
                 (stream, id),
@@ -216,8 +216,8 @@ impl Ring {
             it.watchers.remove(&id)
         });
         let Some(watcher) = found else { return false };
-        for index in [&mut self.all, &mut self.index] {
-            index.remove(
+        for matchable in [&mut self.all, &mut self.matchable] {
+            matchable.remove(
                 &watcher.request.key,
                 &watcher.request.range_end,
                 (stream, id),
@@ -232,7 +232,7 @@ impl Ring {
     /// that want them, and evicts the oldest events if the ring is too large.
     pub(super) fn extend(&mut self, events: Vec<Event>, through: u64) {
         for event in events {
-            let near: Vec<WatcherId> = self.index.near(&event.key).collect();
+            let near: Vec<WatcherId> = self.matchable.candidates(&event.key).collect();
             for (number, id) in near {
                 if let Some(stream) = self.streams.get_mut(&number)
                     && let Some(watcher) = stream.watchers.get(&id).filter(|it| it.wants(&event))
@@ -243,7 +243,7 @@ impl Ring {
                     });
                     if !pending.note(self.oldest_number + self.events.len()) {
                         let request = &watcher.request;
-                        self.index
+                        self.matchable
                             .remove(&request.key, &request.range_end, (number, id));
                     }
                     stream.wake.notify_one();
@@ -355,7 +355,7 @@ impl Ring {
                 .insert(id, PendingEvents::unknown(through + 1));
         } else if let Some(watcher) = stream.watchers.get(&id) {
             stream.pending.remove(&id);
-            self.index.insert(
+            self.matchable.insert(
                 &watcher.request.key,
                 &watcher.request.range_end,
                 (number, id),
@@ -431,7 +431,7 @@ mod tests {
                 put(&mut ring, "b", &value);
             }
             assert_eq!(
-                ring.index.near(b"a").count(),
+                ring.matchable.candidates(b"a").count(),
                 usize::from(count <= NOTED_MAX)
             );
             let due = take(&mut ring, stream);
@@ -441,7 +441,7 @@ mod tests {
 
     #[test]
     fn a_watcher_with_few_events_looks_at_no_others_also_after_older_ones_were_dropped() {
-        let (mut ring, value) = (Ring::within(10_000), Bytes::from(vec![0; 100]));
+        let (mut ring, value) = (Ring::with_limit(10_000), Bytes::from(vec![0; 100]));
         let stream = ring.open().0;
         assert!(ring.add((stream, 0), watcher("a", 2), 1));
         for (key, count) in [("b", 500), ("a", 1), ("b", 10), ("a", 1), ("b", 10)] {

@@ -6,7 +6,7 @@ use tokio::sync::Mutex;
 
 pub(super) struct SharedRead<T> {
     /// The number of reads that were started.
-    sent: AtomicU64,
+    started: AtomicU64,
     /// The latest result, and the sequence number of the read that produced it. Reads are numbered from 0.
     last: Mutex<Option<(T, u64)>>,
 }
@@ -14,7 +14,7 @@ pub(super) struct SharedRead<T> {
 impl<T: Copy> SharedRead<T> {
     pub(super) const fn new() -> Self {
         Self {
-            sent: AtomicU64::new(0),
+            started: AtomicU64::new(0),
             last: Mutex::const_new(None),
         }
     }
@@ -22,12 +22,12 @@ impl<T: Copy> SharedRead<T> {
     /// Returns a shared result if there is a fresh one, and otherwise runs `read`. `read` must do nothing before it is
     /// polled.
     pub(super) async fn get(&self, read: impl Future<Output = T>) -> T {
-        let too_early = self.sent.load(SeqCst);
+        let too_early = self.started.load(SeqCst);
         let mut last = self.last.lock().await;
         if let Some((answer, _)) = last.filter(|(_, number)| *number >= too_early) {
             return answer;
         }
-        let number = self.sent.fetch_add(1, SeqCst);
+        let number = self.started.fetch_add(1, SeqCst);
         last.insert((read.await, number)).0
     }
 }
@@ -45,9 +45,9 @@ mod tests {
             sleep(Duration::from_secs(came)).await;
             last_came.set(came);
             let read = async {
-                let sent = last_came.get();
+                let started = last_came.get();
                 sleep(Duration::from_secs(10)).await;
-                sent
+                started
             };
             shared.get(read).await
         };

@@ -10,7 +10,7 @@
 
 use super::event::Event;
 use super::hub::{Hub, RETRY};
-use super::rights::{authorize, denied};
+use super::rights::{authorize, find_denied};
 use super::ring::{Delivery, Watcher};
 use crate::etcd::credential::Credential;
 use crate::etcd::failure::{COMPACTED, Code, Failure, Result, TOO_LARGE, TOO_MANY};
@@ -112,7 +112,7 @@ impl Stream<'_> {
         period.set_missed_tick_behavior(MissedTickBehavior::Delay);
         period.reset();
         loop {
-            self.follow_rights().await?;
+            self.recheck_rights().await?;
             let moved = self.hub.head_moved();
             let has_served = self.serve_next().await?;
             if !has_served {
@@ -122,7 +122,7 @@ impl Stream<'_> {
             let awaits_progress = !self.progress_wanted.is_empty();
             tokio::select! {
                 biased;
-                requests = reader.batch::<WatchRequest>(REQUESTS_AT_ONCE), if self.is_open => {
+                requests = reader.next_batch::<WatchRequest>(REQUESTS_AT_ONCE), if self.is_open => {
                     let requests = requests?;
                     self.is_open = !requests.is_empty();
                     self.on_requests(requests).await?;
@@ -186,7 +186,7 @@ impl Stream<'_> {
         Ok(now)
     }
 
-    async fn follow_rights(&mut self) -> Result<()> {
+    async fn recheck_rights(&mut self) -> Result<()> {
         while self.rights_changes < self.store.rights_changes() {
             self.rights_changes = self.store.rights_changes();
             Box::pin(self.refresh_situation()).await?;
@@ -203,7 +203,7 @@ impl Stream<'_> {
             |(id, it): (i64, &Watcher)| (id, it.request.key.clone(), it.request.range_end.clone());
         let all: Vec<(i64, Bytes, Bytes)> =
             self.hub.ring().watchers(self.number).map(watched).collect();
-        for (id, reason) in denied(access, all).await {
+        for (id, reason) in find_denied(access, all).await {
             let mut response = self.response(id, self.revision);
             response.cancel_reason.clone_from(&reason);
             self.cancel(id, response).await?;
@@ -364,7 +364,7 @@ impl Stream<'_> {
         self.writer.flush().await?;
         match self
             .hub
-            .history(self.store, &watcher.request, from, &mut reservation)
+            .read_history(self.store, &watcher.request, from, &mut reservation)
             .await
         {
             Ok(Ok((mut events, through))) => {
@@ -394,7 +394,7 @@ impl Stream<'_> {
         events: Vec<Event>,
         through: u64,
     ) -> Result<()> {
-        self.follow_rights().await?;
+        self.recheck_rights().await?;
         if !self.hub.ring().has((self.number, id)) {
             return Ok(());
         }

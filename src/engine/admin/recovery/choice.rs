@@ -115,7 +115,7 @@ impl RecoveryOptions {
             ));
         }
         let kept = match self.keep {
-            None if survivors.has_two_groups() => {
+            None if survivors.has_mixed_stamps() => {
                 let failure = refused("the nodes have different groups by this number");
                 return Err(failure.remedy("recover group 0 first, or choose with --keep NODE"));
             }

@@ -64,7 +64,7 @@ impl Decisions {
     }
 
     /// Returns the groups that are listed in the newest cluster map of any reachable node.
-    pub fn mapped(&self) -> impl Iterator<Item = GroupId> {
+    pub fn mapped_groups(&self) -> impl Iterator<Item = GroupId> {
         let groups = self.nodes.map.iter().flat_map(|map| &map.groups);
         groups.map(|it| it.group)
     }
@@ -105,7 +105,7 @@ impl Decisions {
     /// is the leader's node table. The change merges in the rows that the recovery lost, and gives up the nodes that
     /// the operator declared lost.
     #[must_use]
-    pub fn merge(&self, table: &NodeTable) -> NodeChange {
+    pub fn merge_change(&self, table: &NodeTable) -> NodeChange {
         NodeChange::Merge {
             rows: dropped_rows(table, &self.nodes.tables),
             lost: self.nodes.incarnations_of(&self.options.lost),

@@ -144,7 +144,7 @@ impl GroupSurvivors {
     }
 
     /// Returns whether the current replicas have different stamps, and so belong to different groups with the same id.
-    pub(super) fn has_two_groups(&self) -> bool {
+    pub(super) fn has_mixed_stamps(&self) -> bool {
         let stamps: BTreeSet<Stamp> = self.current().filter_map(|it| it.stamp).collect();
         stamps.len() > 1
     }
@@ -157,7 +157,7 @@ impl GroupSurvivors {
     }
 
     /// Returns the greatest replica number that any survivor knows.
-    pub(super) fn greatest(&self) -> ReplicaNumber {
+    pub(super) fn greatest_number(&self) -> ReplicaNumber {
         let numbers = self.replicas.iter().map(|it| it.remains.greatest);
         numbers.max().unwrap_or_default()
     }
@@ -320,7 +320,7 @@ impl GroupSurvivors {
         // The leader stands aside last. Otherwise the remaining replicas would elect a new leader, and the log would
         // grow.
         others.sort_by_key(|it| leads(&it.remains));
-        let (kept, greatest) = (kept.unwrap_or_default(), self.greatest());
+        let (kept, greatest) = (kept.unwrap_or_default(), self.greatest_number());
         let steps = others
             .into_iter()
             .map(|it| (it.remains.node, it.stamp, RecoverStep::StandAside { kept }));

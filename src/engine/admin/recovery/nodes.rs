@@ -32,7 +32,7 @@ impl Nodes {
         let (mut nodes, mut admitted) = (Self::default(), Vec::new());
         for (info, map, table) in answers {
             if nodes.admit(&info) {
-                map.into_iter().for_each(|map| nodes.learn(map));
+                map.into_iter().for_each(|map| nodes.learn_map(map));
                 nodes.learn_table(table);
                 admitted.push(info);
             }
@@ -56,7 +56,7 @@ impl Nodes {
     }
 
     /// Stores a cluster map, unless the stored map is at least as new.
-    pub fn learn(&mut self, map: Map) {
+    pub fn learn_map(&mut self, map: Map) {
         if self
             .map
             .as_ref()
@@ -64,7 +64,7 @@ impl Nodes {
         {
             return;
         }
-        if !self.has_table() {
+        if !self.has_revised_table() {
             let addresses = map.nodes.iter().map(|it| (it.node, it.address.clone()));
             self.addresses.extend(addresses);
         }
@@ -73,7 +73,7 @@ impl Nodes {
 
     /// Returns whether any node table has a revision (a version). The tables then take precedence over the maps. Under
     /// older cluster versions, tables have no revision, so the newer of two tables cannot be determined.
-    fn has_table(&self) -> bool {
+    fn has_revised_table(&self) -> bool {
         let mut revisions = self.tables.iter().map(|it| &it.table.revision);
         revisions.any(|it| *it != Revision::default())
     }
@@ -82,7 +82,7 @@ impl Nodes {
     /// newest table.
     pub fn learn_table(&mut self, known: KnownNodes) {
         self.tables.push(known);
-        if !self.has_table() {
+        if !self.has_revised_table() {
             return;
         }
         let newest = newest_table(&self.tables);
@@ -112,7 +112,7 @@ impl Nodes {
         };
         let is_member = match newest_table(&self.tables)
             .node(node)
-            .filter(|_| self.has_table())
+            .filter(|_| self.has_revised_table())
         {
             Some(row) => row.incarnation == info.incarnation && !row.is_gone(),
             None => {

@@ -24,7 +24,7 @@ pub(crate) struct CleanupBudget {
     /// The times of the first and the last of the consecutive checks that found a shortage.
     shortage_ticks: Option<(u64, u64)>,
     /// The earliest time of the next cleanup.
-    cleanup_tick: u64,
+    next_cleanup_tick: u64,
 }
 
 impl CleanupBudget {
@@ -39,7 +39,7 @@ impl CleanupBudget {
     /// Called after a cleanup was appended. Delays the next cleanup, and refills the budget of tick entries. Unlike
     /// deletions, cleanups may refill it repeatedly, because the machine itself stops supplying them when it is done.
     pub(crate) fn on_cleanup(&mut self, tick: u64, segment_bytes: u64) {
-        self.cleanup_tick = tick + CLEANUP_TICKS;
+        self.next_cleanup_tick = tick + CLEANUP_TICKS;
         self.tick_entries_left = None;
         self.on_deletion(segment_bytes);
     }
@@ -56,7 +56,7 @@ impl CleanupBudget {
     }
 
     /// Called when a periodic check finds a shortage. Returns whether a cleanup is due.
-    pub(crate) fn on_full(&mut self, tick: u64, is_urgent: bool) -> bool {
+    pub(crate) fn on_shortage(&mut self, tick: u64, is_urgent: bool) -> bool {
         let before = self
             .shortage_ticks
             .filter(|(_, last)| tick - last <= HOUSEKEEPING_TICKS);
@@ -68,6 +68,6 @@ impl CleanupBudget {
         self.shortage_ticks = Some((first, tick));
         // A log is full for a moment whenever it reuses a segment. The delay keeps the machine from discarding data
         // because of such a moment.
-        (is_urgent || tick - first >= CLEANUP_DELAY_TICKS) && tick >= self.cleanup_tick
+        (is_urgent || tick - first >= CLEANUP_DELAY_TICKS) && tick >= self.next_cleanup_tick
     }
 }

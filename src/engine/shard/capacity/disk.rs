@@ -7,17 +7,17 @@ use crate::limits::RESERVE_SEGMENTS;
 
 /// An early checkpoint is useful only if the entries that it replaces take at least `1 / REPLACED_SHARE_MIN` of the
 /// checkpoint's size.
-const REPLACED_SHARE_MIN: u64 = 4;
+const REPLACED_DIVISOR: u64 = 4;
 /// Deletions are still appended while a checkpoint is written. For them, the reserve grows by `1 / DELETIONS_SHARE` of
 /// the size of the checkpoints.
-const DELETIONS_SHARE: u64 = 8;
+const DELETIONS_DIVISOR: u64 = 8;
 
 /// Returns the space that a log keeps free for its next checkpoints, whose estimated size is `needed_bytes`.
 ///
 /// `grown_bytes` were written to the log since the previous estimate. The states may grow by as much again, so that
 /// amount is added, up to `needed_bytes`.
 pub(crate) fn reserve_bytes(needed_bytes: u64, grown_bytes: u64) -> u64 {
-    needed_bytes + grown_bytes.min(needed_bytes) + needed_bytes / DELETIONS_SHARE
+    needed_bytes + grown_bytes.min(needed_bytes) + needed_bytes / DELETIONS_DIVISOR
 }
 
 /// Returns the part of `free_bytes` that checkpoints can use before the log refuses commands.
@@ -32,7 +32,7 @@ pub(crate) const fn is_early_checkpoint_useful(
     replaced_bytes: u64,
     usable_bytes: u64,
 ) -> bool {
-    bytes <= usable_bytes && replaced_bytes >= bytes / REPLACED_SHARE_MIN
+    bytes <= usable_bytes && replaced_bytes >= bytes / REPLACED_DIVISOR
 }
 
 /// Returns the size to which a checkpoint may grow while commands are refused for lack of space.

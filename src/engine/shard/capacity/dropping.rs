@@ -9,12 +9,12 @@ use margay_types::ShardId;
 use std::collections::BTreeMap;
 
 /// Dropping a state does not help if it is smaller than the node's largest state divided by this number.
-const NEGLIGIBLE_SHARE: u64 = 100;
+const NEGLIGIBLE_DIVISOR: u64 = 100;
 /// A state that is smaller than the memory limit divided by this number is *tiny*, and is never chosen to be dropped.
-const TINY_SHARE: u64 = 10_000;
+const TINY_DIVISOR: u64 = 10_000;
 
 pub(crate) const fn is_tiny(state_bytes: u64, limit_bytes: u64) -> bool {
-    state_bytes < limit_bytes / TINY_SHARE
+    state_bytes < limit_bytes / TINY_DIVISOR
 }
 
 /// The sizes of the largest states of one shard.
@@ -63,7 +63,8 @@ impl Candidates {
             .iter()
             .map(|(shard, it)| (it.droppable_bytes, *shard))
             .max()?;
-        (bytes >= largest_bytes / NEGLIGIBLE_SHARE && !is_tiny(bytes, limit_bytes)).then_some(shard)
+        (bytes >= largest_bytes / NEGLIGIBLE_DIVISOR && !is_tiny(bytes, limit_bytes))
+            .then_some(shard)
     }
 }
 

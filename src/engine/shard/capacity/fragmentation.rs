@@ -18,7 +18,7 @@ use crate::limits::{
 /// pages that it emptied have been given back.
 const STEADY_NS: u64 = 1_500_000_000;
 /// The total size of the holes counts as steady while it varies by at most the memory limit divided by this number.
-const STEADY_SHARE: u64 = 25;
+const STEADY_DIVISOR: u64 = 25;
 /// The longest pause after a pass that had to skip some states.
 const RETRY_NS_MAX: u64 = 300_000_000_000;
 
@@ -43,7 +43,7 @@ pub(crate) struct Fragmentation {
     steady: Option<(u64, u64)>,
     /// The smallest total size of the holes since the last pass. Some holes survive repacking, because they come from
     /// the allocator's rounding, or from memory other than states.
-    left_bytes: u64,
+    floor_bytes: u64,
     /// The minimum time from the end of the last pass to the next pass.
     pause_ns: u64,
     /// The time at which the last pass ended.
@@ -54,8 +54,9 @@ impl Fragmentation {
     /// Records a measurement of the memory. Returns whether a pass should begin.
     pub(crate) fn on_sample(&mut self, usage: MemoryUse, now_ns: u64) -> bool {
         let bytes = usage.hole_bytes;
-        self.left_bytes = self.left_bytes.min(bytes);
-        let is_steady = |it: &(u64, u64)| it.1.abs_diff(bytes) <= usage.limit_bytes / STEADY_SHARE;
+        self.floor_bytes = self.floor_bytes.min(bytes);
+        let is_steady =
+            |it: &(u64, u64)| it.1.abs_diff(bytes) <= usage.limit_bytes / STEADY_DIVISOR;
         let steady = self.steady.filter(is_steady).unwrap_or((now_ns, bytes));
         self.steady = is_high(usage).then_some(steady);
         if self.has_grown(usage) {
@@ -67,19 +68,19 @@ impl Fragmentation {
     /// Returns whether the holes have grown by at least `FRAGMENTATION_PERCENT` of the memory limit, counted from their
     /// smallest size since the last pass.
     pub(crate) const fn has_grown(&self, usage: MemoryUse) -> bool {
-        usage.hole_bytes >= self.left_bytes + threshold_bytes(usage)
+        usage.hole_bytes >= self.floor_bytes + threshold_bytes(usage)
     }
 
     /// Called when a pass ends. Lengthens the pause before the next pass, so that little work is wasted on holes that
     /// repacking cannot free. `is_complete` is false if the pass skipped some states.
-    pub(crate) fn on_pass(&mut self, usage: MemoryUse, is_complete: bool, now_ns: u64) {
+    pub(crate) fn on_pass_ended(&mut self, usage: MemoryUse, is_complete: bool, now_ns: u64) {
         let (factor, pause_ns_max) = match is_complete {
             true => (8, REPACK_PAUSE_NS_MAX),
             false => (2, RETRY_NS_MAX),
         };
         *self = Self {
             steady: None,
-            left_bytes: usage.hole_bytes,
+            floor_bytes: usage.hole_bytes,
             pause_ns: (factor * self.pause_ns).clamp(REPACK_PAUSE_NS_MIN, pause_ns_max),
             ended_ns: now_ns,
         };
@@ -97,7 +98,7 @@ mod tests {
             let usage = MemoryUse::new(used, 100).with_holes(hole_bytes);
             let is_begun = holes.on_sample(usage, now_ns);
             if is_begun {
-                holes.on_pass(usage, true, now_ns);
+                holes.on_pass_ended(usage, true, now_ns);
             }
             is_begun
         };

@@ -10,10 +10,10 @@ use crate::limits::{
 
 /// The commands in flight in one group may take `1 / IN_FLIGHT_SHARE` of the free memory. The margin is large because a
 /// state can be several times as large as the commands that build it.
-const IN_FLIGHT_SHARE: u64 = 8;
+const IN_FLIGHT_DIVISOR: u64 = 8;
 /// The node leaves a mark only when its usage has fallen `1 / HYSTERESIS_SHARE` of the memory limit below it.
 /// Otherwise, a usage that hovers around a mark would flood the node's text log.
-const HYSTERESIS_SHARE: u64 = 200;
+const HYSTERESIS_DIVISOR: u64 = 200;
 
 /// Returns the mark for the current usage, given the previous mark `before`.
 pub(crate) fn next_mark(before: MemoryMark, usage: MemoryUse, reserve_bytes: u64) -> MemoryMark {
@@ -26,13 +26,13 @@ pub(crate) fn next_mark(before: MemoryMark, usage: MemoryUse, reserve_bytes: u64
             .min(MemoryMark::Full)
             .max(mark_with(more_bytes))
     };
-    before.clamp(mark_at(0), mark_at(usage.limit_bytes / HYSTERESIS_SHARE))
+    before.clamp(mark_at(0), mark_at(usage.limit_bytes / HYSTERESIS_DIVISOR))
 }
 
 /// Returns the maximum total size of the commands in flight in one group.
 pub(crate) fn in_flight_bytes_max(usage: MemoryUse, reserve_bytes: u64) -> usize {
     let free_bytes = usage.bytes_below(MEMORY_EXHAUSTED_PERCENT);
-    usize::try_from(free_bytes.saturating_sub(reserve_bytes) / IN_FLIGHT_SHARE)
+    usize::try_from(free_bytes.saturating_sub(reserve_bytes) / IN_FLIGHT_DIVISOR)
         .unwrap_or(usize::MAX)
         .clamp(2 * COMMAND_BYTES_MAX, PROPOSAL_BYTES_MAX)
 }

@@ -9,7 +9,7 @@ use crate::limits::{MEMORY_FULL_PERCENT, MEMORY_LOW_PERCENT, MemoryUse, SLOWED_B
 
 /// The minimum allowance is `1 / LEAST_SHARE` of the memory limit. It may take the usage past `MEMORY_LOW_PERCENT`,
 /// where `margay health` warns, but is reduced to stay below `MEMORY_FULL_PERCENT`.
-const LEAST_SHARE: u64 = 25;
+const MINIMUM_DIVISOR: u64 = 25;
 /// The estimated memory that a command takes beyond its payload, because it copies the parts of the state around its
 /// change.
 const COPIED_BYTES_PER_COMMAND: u64 = 4 << 10;
@@ -41,10 +41,10 @@ pub(crate) struct MemoryAllowance {
 
 impl MemoryAllowance {
     /// Grants three quarters of the memory that is free below `MEMORY_LOW_PERCENT`. The last quarter is left for other
-    /// groups, and for commands in flight. `LEAST_SHARE` sets a lower bound for the grant.
+    /// groups, and for commands in flight. `MINIMUM_DIVISOR` sets a lower bound for the grant.
     pub(crate) fn new(usage: MemoryUse) -> Self {
         let below = |percent: u64| usage.bytes_below(percent) / 4 * 3;
-        let least_bytes = below(MEMORY_FULL_PERCENT).min(usage.limit_bytes / LEAST_SHARE);
+        let least_bytes = below(MEMORY_FULL_PERCENT).min(usage.limit_bytes / MINIMUM_DIVISOR);
         Self {
             before_bytes: usage.used_bytes,
             bytes: below(MEMORY_LOW_PERCENT).max(least_bytes),
@@ -65,7 +65,7 @@ impl MemoryAllowance {
     }
 
     /// Returns whether the rate limit of a slowed group allows this command, and counts the command if so.
-    pub(crate) fn take(&mut self, payload_bytes: u64, now_ns: u64) -> bool {
+    pub(crate) fn try_admit(&mut self, payload_bytes: u64, now_ns: u64) -> bool {
         let is_taken = self.paid_ns <= now_ns + BURST_NS;
         if is_taken {
             let cost_ns = (payload_bytes + COPIED_BYTES_PER_COMMAND) * 1_000_000_000
@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn a_slowed_group_goes_on() {
         let mut allowance = MemoryAllowance::new(MemoryUse::new(0, 0));
-        let taken = (0..10_000).filter(|ms| allowance.take(12 << 10, ms * 1_000_000));
+        let taken = (0..10_000).filter(|ms| allowance.try_admit(12 << 10, ms * 1_000_000));
         assert_eq!(taken.count() / 10, 64);
     }
 }

@@ -109,7 +109,7 @@ impl Audit {
         let group = system.replica();
         match group.and_then(|it| it.routing().leader_node()) {
             None => return,
-            Some(node) if node == system.context.node => store(system, &append),
+            Some(node) if node == system.context.node => propose_records(system, &append),
             Some(node) => {
                 let shard = ShardId::FIRST;
                 let leader = PeerId { node, shard };
@@ -120,7 +120,7 @@ impl Audit {
     }
 
     /// Returns whether this shard has records that it should still deliver to group 0 before the process stops.
-    pub(crate) fn has_to_send<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn has_pending<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let waits = !self.waiting.is_empty() || journal::has_commands_to_record(context);
         waits && context.facts.shard == ShardId::FIRST && context.rules() >= Rules::ACCESS
     }
@@ -140,11 +140,11 @@ impl Audit {
 /// Proposes the records that another node has sent, if this node leads group 0.
 pub(crate) fn on_peer_records<S: Environment>(system: &mut SystemGroup<'_, S>, body: &[u8]) {
     if let Ok(append) = decode::<AuditAppend>("records of the audit", body) {
-        store(system, &append);
+        propose_records(system, &append);
     }
 }
 
-fn store<S: Environment>(system: &mut SystemGroup<'_, S>, append: &AuditAppend) {
+fn propose_records<S: Environment>(system: &mut SystemGroup<'_, S>, append: &AuditAppend) {
     if append.is_valid() && system.require_rules(Rules::ACCESS).is_ok() {
         // Ignore a failure: the node that has the records sends them again.
         let _ = system.propose(None, append);

@@ -151,7 +151,7 @@ pub async fn boot<D: Disk>(
 /// Returns the tag that the log with the number `id` writes into its headers. The number itself would be unique too,
 /// but clients could guess it, and could then store data that looks like a header of the log. So the tag depends on a
 /// secret.
-fn log_name(secret: u64, id: u32) -> u32 {
+fn log_tag(secret: u64, id: u32) -> u32 {
     let drawn = u32::try_from(secret >> 32).expect("32 bits are left");
     drawn.wrapping_add(id)
 }
@@ -171,7 +171,7 @@ async fn make_logs<D: Disk>(
     let needed = u64::from(process.shard_count) * options.ready_bytes();
     require_space(disk, data, needed).await?;
     for id in ids {
-        let name = log_name(process.secret, id);
+        let name = log_tag(process.secret, id);
         format_log(disk, &log_directory(data, id), name, options).await?;
     }
     Ok(())

@@ -6,7 +6,7 @@
 //! its nodes, which reserves them for a limited time, and forms the cluster only if every node has agreed. The losing
 //! attempt then changes nothing durable on any node.
 
-use crate::limits::{OVERLOADED_RETRY_MS, WAITING_FOUNDERS_MAX};
+use crate::limits::{OVERLOADED_RETRY_MS, WAITING_BOOTSTRAPS_MAX};
 use crate::shard::control::manifest::Manifest;
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::ShardContext;
@@ -159,7 +159,7 @@ impl Founding {
         if genesis.member(incarnation).is_none() {
             return Some(BootstrapAnswer::NotMe { incarnation });
         }
-        if self.waiting_requests.len() >= WAITING_FOUNDERS_MAX {
+        if self.waiting_requests.len() >= WAITING_BOOTSTRAPS_MAX {
             context.refuse(
                 to,
                 ResponseHead::default(),
@@ -177,7 +177,7 @@ impl Founding {
     }
 
     /// Answers all queued bootstrap requests. Called when the formation of the cluster is durable.
-    pub(crate) fn answer_founders<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn answer_waiting<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for to in std::mem::take(&mut self.waiting_requests) {
             if context
                 .send_answer::<Bootstrap>(to, &BootstrapAnswer::Formed)

@@ -372,7 +372,7 @@ impl SystemQuery for KeyspaceListQuery {
 
 /// Proposes to record that a backup is complete. The time of the backup is capped at this node's clock, so that a fast
 /// clock on the backup's host cannot delay the alert about an old backup.
-pub(crate) fn note_backup<S: Environment>(
+pub(crate) fn record_backup<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     mut backup: BackupFinished,

@@ -108,7 +108,7 @@ impl<D: Disk> Manifest<D> {
         change(&mut manifest);
         if files.format() >= node_manifest::format_of(Rules::HEALING)
             && manifest.genesis.is_empty()
-            && let Some(genesis) = self.genesis_known(system)
+            && let Some(genesis) = self.encoded_genesis(system)
         {
             manifest.genesis = genesis;
         }
@@ -176,8 +176,8 @@ impl<D: Disk> Manifest<D> {
     /// peers when group 0 is unavailable.
     pub(crate) fn persist_peers<S: Environment<Disk = D>>(&mut self, system: &SystemGroup<'_, S>) {
         let lacks_genesis =
-            || self.current.genesis.is_empty() && self.genesis_known(system).is_some();
-        if system.context.format.knows(Rules::HEALING)
+            || self.current.genesis.is_empty() && self.encoded_genesis(system).is_some();
+        if system.context.format.covers(Rules::HEALING)
             && (self.unwritten_replacements.is_some() || lacks_genesis())
         {
             self.try_write(system, |_| ());
@@ -200,7 +200,7 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// Records that shard 0 has made a manifest durable whose `created_up_to` is at least `created`.
-    pub(crate) fn on_covered(&mut self, created: Index) {
+    pub(crate) fn on_creations_durable(&mut self, created: Index) {
         self.current.created_up_to = created.max(self.current.created_up_to);
     }
 
@@ -212,7 +212,7 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// Returns the encoded genesis, if it is known and is small enough for the manifest.
-    fn genesis_known<S: Environment>(&self, system: &SystemGroup<'_, S>) -> Option<Vec<u8>> {
+    fn encoded_genesis<S: Environment>(&self, system: &SystemGroup<'_, S>) -> Option<Vec<u8>> {
         let own = system
             .replica()
             .map(|it| it.identity.description().options().to_vec());

@@ -31,9 +31,9 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(crate) struct Timeouts {
     /// The shards that have completed the latest change.
-    changed: BTreeSet<ShardId>,
+    completed_shards: BTreeSet<ShardId>,
     /// The applied index of group 0 when its settings were last read.
-    read: Option<Index>,
+    read_index: Option<Index>,
 }
 
 impl Timeouts {
@@ -41,7 +41,7 @@ impl Timeouts {
     /// A report for an earlier change is ignored.
     pub(crate) fn on_changed(&mut self, timing: &Timing, shard: ShardId, change: u64) {
         if change == timing.order().change {
-            self.changed.insert(shard);
+            self.completed_shards.insert(shard);
         }
     }
 
@@ -56,7 +56,7 @@ impl Timeouts {
         if let Some(options) = context.timing.end_change(context.alarms.tick()) {
             let change = context.timing.order().change;
             if context.facts.shard == ShardId::FIRST {
-                self.changed.insert(ShardId::FIRST);
+                self.completed_shards.insert(ShardId::FIRST);
             } else {
                 let message = SiblingMessage(SiblingPayload::TimingChanged(change));
                 context.send_sibling(ShardId::FIRST, message);
@@ -88,8 +88,8 @@ impl Timeouts {
         let applied = host.applied_index();
         // After a restart, or if the applied index has gone back, wait until the replica has caught up. It first
         // replays old settings, with which group 0 might never elect a leader.
-        let is_new = match self.read {
-            Some(read) if read <= applied => read < applied,
+        let is_new = match self.read_index {
+            Some(read_index) if read_index <= applied => read_index < applied,
             Some(_) | None => {
                 replica.leader().is_some()
                     && applied >= replica.last_index().max(group.leader_commit())
@@ -101,13 +101,13 @@ impl Timeouts {
         let Ok(list) = system.ask(&PlacementsRead::of(Vec::new())) else {
             return;
         };
-        self.read = Some(applied);
+        self.read_index = Some(applied);
         let set = ClusterSetting::ELECTION_TIMEOUT.among(&list.settings);
         let timeout = set.map_or(system.context.timing.default_timeout(), timeout_ticks);
         let timeout = timeout.max(system.context.facts.election_timeout_min);
         if timeout != order.timeout {
             (order.timeout, order.change) = (timeout, order.change + 1);
-            self.changed.clear();
+            self.completed_shards.clear();
         }
         let leases = ClusterSetting::LEASES.among(&list.settings);
         order.leases = match ClusterSetting::LEASES.word(leases.unwrap_or_default()) {
@@ -127,13 +127,17 @@ impl Timeouts {
     ) {
         // Do nothing until the settings have been read. Before `Rules::READERS` they are never read: leases do not rely
         // on promises then, and the manifest must keep its old format.
-        let Some(kept) = manifest.durable_timeout().filter(|_| self.read.is_some()) else {
+        let Some(kept) = manifest
+            .durable_timeout()
+            .filter(|_| self.read_index.is_some())
+        else {
             return;
         };
         if kept.number() > 0 {
             order.durable = kept;
         }
-        let has_ended = self.changed.len() == usize::from(system.context.facts.shard_count);
+        let has_ended =
+            self.completed_shards.len() == usize::from(system.context.facts.shard_count);
         if order.timeout > order.durable || (order.timeout < order.durable && has_ended) {
             order.durable = order.durable.min(order.timeout);
             manifest.try_write(system, |it| it.sticky_election_timeout = order.timeout);

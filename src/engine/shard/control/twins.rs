@@ -129,7 +129,7 @@ impl Twins {
         }
         if self.is_copy(node, boot_id) {
             let text = match context.peers.node_heard_tick(node) {
-                Some(_) => two_processes(node),
+                Some(_) => twin_warning(node),
                 None => format!("a copy of node {node} is refused, and the node itself is silent"),
             };
             self.refuse(context, node, boot_id, |_| Some(text));
@@ -161,7 +161,7 @@ impl Twins {
             // arrive after their sender has exited, but not that late.
             let are_two = |first_tick| heard_tick > first_tick + timeout_ticks;
             self.refuse(context, node, boot_id, |first_tick| {
-                are_two(first_tick).then(|| two_processes(node))
+                are_two(first_tick).then(|| twin_warning(node))
             });
             return Err(AnyCode::TwinConnected);
         }
@@ -217,7 +217,7 @@ impl Twins {
     /// to connect to a shard only once.
     pub(crate) fn contested<S: Environment>(&self, context: &ShardContext<S>) -> BTreeSet<NodeId> {
         let processes = self
-            .recent(context)
+            .recent_refusals(context)
             .filter(|((_, boot_id), _)| *boot_id != RECOVERED_COPY);
         processes.map(|((node, _), _)| *node).collect()
     }
@@ -236,7 +236,9 @@ impl Twins {
         self.answering.insert(node, boot_id);
         let admitted = self.peers.iter().filter(|(peer, _)| peer.node == node);
         let admitted = admitted.filter_map(|(_, it)| it.boot_id);
-        let refused = self.recent(context).filter(|((it, _), _)| *it == node);
+        let refused = self
+            .recent_refusals(context)
+            .filter(|((it, _), _)| *it == node);
         let refused: Vec<ProcessLife> = refused.map(|((_, boot_id), _)| *boot_id).collect();
         let copies = self.copies.entry(node).or_default();
         for other in admitted.chain(refused) {
@@ -287,7 +289,7 @@ impl Twins {
     /// Returns health warnings for twins that still try to connect, and for given-up nodes that still answer probes.
     pub(crate) fn reasons<S: Environment>(&self, context: &ShardContext<S>) -> Vec<HealthReason> {
         let texts: BTreeSet<String> = self
-            .recent(context)
+            .recent_refusals(context)
             .filter_map(|(_, it)| it.text.clone())
             .collect();
         let named = |text| reason(context.facts.shard, Code::TwinRefused, None, text);
@@ -302,7 +304,7 @@ reason(context.facts.shard, Code::NodeGone, None, text) });
         texts.into_iter().map(named).chain(running).collect()
     }
 
-    fn recent<S: Environment>(
+    fn recent_refusals<S: Environment>(
         &self,
         context: &ShardContext<S>,
     ) -> impl Iterator<Item = (&(NodeId, ProcessLife), &RefusedProcess)> {
@@ -313,6 +315,6 @@ reason(context.facts.shard, Code::NodeGone, None, text) });
     }
 }
 
-fn two_processes(node: NodeId) -> String {
+fn twin_warning(node: NodeId) -> String {
     format!("two processes run as node {node}; the one that answers at its address is kept")
 }

@@ -124,7 +124,7 @@ pub(crate) fn raise<S: Environment>(
     let lacking = nodes.iter().map(|node| node.node).filter(|node| {
         *node != own
             && !raise.without.contains(node)
-            && system.context.peers.offer_of(*node) < Some(raise.rules)
+            && system.context.peers.newest_rules_of(*node) < Some(raise.rules)
     });
     let lacking: Vec<NodeId> = lacking.collect();
     if !lacking.is_empty() || raise.rules > Rules::NEWEST {

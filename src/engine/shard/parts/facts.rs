@@ -47,7 +47,7 @@ pub struct NodeFacts {
 impl NodeFacts {
     /// Returns a warning if the node's listen address does not match `known`, the `host:port` that the cluster has for
     /// the node.
-    pub(crate) fn listens_elsewhere(&self, known: &str) -> Option<String> {
+    pub(crate) fn address_warning(&self, known: &str) -> Option<String> {
         is_elsewhere(&self.address, known).then(|| {
             format!(
                 "this node listens on {}, but its cluster knows it as {known}: other nodes and clients cannot \

@@ -19,7 +19,7 @@ const TURN_NS_MAX: u64 = 2 * HEARTBEAT_NS;
 pub(crate) struct ObservedTime {
     passed_ns: u64,
     /// The reading of the shard's clock in the previous turn.
-    seen_ns: u64,
+    last_turn_ns: u64,
 }
 
 impl ObservedTime {
@@ -27,19 +27,19 @@ impl ObservedTime {
     pub(crate) fn new(now_ns: u64) -> Self {
         Self {
             passed_ns: 0,
-            seen_ns: now_ns,
+            last_turn_ns: now_ns,
         }
     }
 
     /// Adds the time since the previous turn. Called in each turn, with the time of the shard's clock.
     pub(crate) fn observe(&mut self, now_ns: u64) {
         assert!(
-            now_ns >= self.seen_ns,
+            now_ns >= self.last_turn_ns,
             "the clock went back from {} to {now_ns}",
-            self.seen_ns
+            self.last_turn_ns
         );
-        self.passed_ns += (now_ns - self.seen_ns).min(TURN_NS_MAX);
-        self.seen_ns = now_ns;
+        self.passed_ns += (now_ns - self.last_turn_ns).min(TURN_NS_MAX);
+        self.last_turn_ns = now_ns;
     }
 
     /// Returns the observed time since the start of the shard.

@@ -30,7 +30,7 @@ impl Default for Latencies {
 impl Latencies {
     /// The range of `counts` that `buckets` reports in detail. Its first bucket ends at about 1 µs, and its last at
     /// about 17 s.
-    const SHOWN: (usize, usize) = (9, 33);
+    const REPORTED_RANGE: (usize, usize) = (9, 33);
 
     #[inline]
     #[doc(hidden)]
@@ -67,7 +67,7 @@ impl Latencies {
 
     /// Returns the upper bound of each bucket in seconds, with the bucket's count. The last bound is infinite.
     pub fn buckets(&self) -> Vec<(f64, u64)> {
-        let (first, last) = Self::SHOWN;
+        let (first, last) = Self::REPORTED_RANGE;
         let end = |bit: usize| (2_u64 << bit) as f64 / 1e9;
         let mut buckets = vec![(end(first), self.counts[..=first].iter().sum())];
         buckets.extend((first + 1..=last).map(|bit| (end(bit), self.counts[bit])));

@@ -301,7 +301,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
     }
 
     /// Reports that a node of the cluster has started without a replica of group 0.
-    pub(crate) fn of_lost_system() -> Self {
+    pub(crate) fn of_lost_group_0() -> Self {
         Self {
             code: Code::LostReplica,
             group: Some(GroupId::SYSTEM),
@@ -311,7 +311,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
     }
 
     /// Reports a forced recovery, in which an operator lets a group continue with only this node's replica.
-    pub(crate) fn of_taking_over(group: GroupId) -> Self {
+    pub(crate) fn of_forced_recovery(group: GroupId) -> Self {
         Self {
             code: Code::GroupRecovered,
             group: Some(group),

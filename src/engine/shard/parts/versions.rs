@@ -108,7 +108,7 @@ impl ManifestFormat {
     ///
     /// It does not prove that the rules are in force. The format is raised before the first record that needs it is
     /// written, and some rules share a format.
-    pub(crate) fn knows(self, rules: Rules) -> bool {
+    pub(crate) fn covers(self, rules: Rules) -> bool {
         self.written >= node_manifest::format_of(rules)
     }
 

@@ -108,14 +108,14 @@ impl WritePacer {
 
     /// Decides whether the batches that are ready may be written now. The first call for a write books it in the
     /// budget.
-    pub(crate) fn on_ready(
+    pub(crate) fn decide(
         &mut self,
         ready: ReadyBatches,
         hold_ns_max: u64,
         now_ns: u64,
     ) -> WriteDecision {
         if let Some(budget) = &self.budget {
-            let needed_ns = budget.load_ns(ready.bytes, now_ns);
+            let needed_ns = budget.drain_time_ns(ready.bytes, now_ns);
             self.overdrawn_until_ns = now_ns + needed_ns.saturating_sub(hold_ns_max);
         }
         if self.queued.0 <= self.submitted {
@@ -175,7 +175,7 @@ mod tests {
             is_full,
             newest: Sequence(newest),
         };
-        pacer.on_ready(ready, 100 * MS, ms * MS)
+        pacer.decide(ready, 100 * MS, ms * MS)
     }
 
     #[test]

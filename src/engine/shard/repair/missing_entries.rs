@@ -41,7 +41,7 @@ impl Repairs {
             // Without a connected peer, do not count an attempt.
             return;
         }
-        for group in self.pending.take_groups_to_ask() {
+        for group in self.pending.choose_groups_to_ask() {
             for peer in context.peers.connected() {
                 if context.peers.peer_of(peer.node, group) == peer {
                     self.ask_peer_for_missing(context, peer, group);
@@ -219,7 +219,7 @@ impl Repairs {
                     let text = format!("entries {} to {}: {reason}", range.start(), range.end());
                     self.on_still_damaged(found.group, text);
                     if let Some(damage) = found.damage {
-                        self.wait_for_others(damage, repair.origin);
+                        self.store_damage(damage, repair.origin);
                     }
                 }
             }
@@ -227,9 +227,9 @@ impl Repairs {
     }
 
     /// Queues a repair if the replica lacks only entries. Otherwise just stores the details of the damage.
-    fn wait_for_others(&mut self, damage: Box<LogDamage>, origin: (Index, Stamp)) {
+    fn store_damage(&mut self, damage: Box<LogDamage>, origin: (Index, Stamp)) {
         if damage.lacks_only_entries {
-            self.pending.wait(damage, origin);
+            self.pending.add_waiting(damage, origin);
         } else if let Some(damaged) = self.find_mut(damage.group) {
             damaged.damage = Some(damage);
         }

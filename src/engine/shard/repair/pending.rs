@@ -43,14 +43,14 @@ impl PendingRepairs {
         for damaged in damaged {
             let damage = damaged.damage.take_if(|damage| damage.lacks_only_entries);
             if let (Some(damage), Some(origin)) = (damage, damaged.origin) {
-                pending.wait(damage, origin);
+                pending.add_waiting(damage, origin);
             }
         }
         pending
     }
 
     /// Adds a replica that waits for missing entries.
-    pub(crate) fn wait(&mut self, damage: Box<LogDamage>, origin: (Index, Stamp)) {
+    pub(crate) fn add_waiting(&mut self, damage: Box<LogDamage>, origin: (Index, Stamp)) {
         let repair = PendingRepair {
             origin,
             attempts: 0,
@@ -70,7 +70,7 @@ impl PendingRepairs {
 
     /// Returns up to `REPAIRS_MAX` groups whose missing entries should be requested now, and counts an attempt for
     /// each. Groups with the fewest attempts come first.
-    pub(super) fn take_groups_to_ask(&mut self) -> Vec<GroupId> {
+    pub(super) fn choose_groups_to_ask(&mut self) -> Vec<GroupId> {
         let waiting = self.waiting.iter_mut();
         let mut waiting: Vec<_> = waiting
             .filter(|(_, repair)| repair.intact_at.is_none())

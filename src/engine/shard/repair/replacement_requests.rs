@@ -52,7 +52,7 @@ impl Repairs {
     }
 
     fn request_for_damaged<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if self.damaged.is_empty() || !context.format.knows(Rules::HEALING) {
+        if self.damaged.is_empty() || !context.format.covers(Rules::HEALING) {
             return;
         }
         let is_unrepairable = |group| !self.pending.may_be_repaired(group);

@@ -24,7 +24,7 @@ pub(super) struct Scrub {
     /// The time at which the next segment is read. 0 until `scrub_if_due` has set the first time.
     next_ns: u64,
     /// Whether a segment is being read.
-    is_under_way: bool,
+    is_reading_segment: bool,
     /// The time of the next check for missing files. `u64::MAX` while such a check is in progress.
     next_file_check_ns: u64,
     /// Whether the last check found any file missing.
@@ -119,7 +119,7 @@ impl Repairs {
     /// Starts reading the next segment of the log, unless a read is in progress. The result goes to `on_scrubbed`.
     pub(crate) fn scrub_next<S: Environment>(&mut self, context: &ShardContext<S>) {
         self.scrub.next_ns = context.now_ns + scrub_pause_ns(context);
-        if self.scrub.is_under_way {
+        if self.scrub.is_reading_segment {
             return;
         }
         let (log, pass) = (&context.log, &mut self.scrub.pass);
@@ -132,7 +132,7 @@ impl Repairs {
         let Some(wanted) = next().or_else(next) else {
             return;
         };
-        self.scrub.is_under_way = true;
+        self.scrub.is_reading_segment = true;
         let (disk, inbox) = (context.log.disk().clone(), context.cold.clone());
         context.log.disk().spawn(Box::pin(async move {
             let is_intact = is_intact(&disk, &wanted).await;
@@ -148,7 +148,7 @@ impl Repairs {
         segment: SegmentName,
         is_intact: Option<bool>,
     ) {
-        self.scrub.is_under_way = false;
+        self.scrub.is_reading_segment = false;
         if is_intact == Some(false) {
             context.on_damaged_segment(segment);
         }

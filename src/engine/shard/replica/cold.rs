@@ -230,7 +230,7 @@ impl LoadSlots {
     }
 
     /// Queues a group that waits for a slot.
-    pub(crate) fn wait(&mut self, group: GroupId) {
+    pub(crate) fn queue_group(&mut self, group: GroupId) {
         self.waiting.push_back(group);
     }
 
@@ -311,7 +311,7 @@ mod tests {
         let mut loads = LoadSlots::default();
         assert!((0..LOADS_MAX).all(|_| loads.try_begin()));
         assert!(!loads.try_begin());
-        loads.wait(GroupId::new(7));
+        loads.queue_group(GroupId::new(7));
         assert_eq!(loads.end(), [GroupId::new(7)]);
         assert!(loads.try_begin() && !loads.try_begin());
         assert_eq!(loads.end(), []);

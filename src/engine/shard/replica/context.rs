@@ -204,13 +204,14 @@ impl<S: Environment> ShardContext<S> {
 
     /// Answers a request with an output.
     pub(crate) fn answer(&mut self, to: Requester, head: ResponseHead, output: &[u8]) {
-        self.responses.done(to, head, output, &mut self.outbox);
+        self.responses.send_done(to, head, output, &mut self.outbox);
     }
 
     /// Answers a request with a refusal.
     pub(crate) fn refuse(&mut self, to: Requester, head: ResponseHead, refusal: &Refusal) {
         self.meters.on_refused(refusal.code());
-        self.responses.refused(to, head, refusal, &mut self.outbox);
+        self.responses
+            .send_refusal(to, head, refusal, &mut self.outbox);
     }
 
     /// Sends a frame to a client or an operator.

@@ -148,7 +148,7 @@ impl HousekeepingQueue {
 
     /// Removes and returns all groups that are listed for visits at intervals. The caller adds those again that have
     /// work left.
-    pub(crate) fn take_all(&mut self) -> BTreeSet<GroupId> {
+    pub(crate) fn take_periodic(&mut self) -> BTreeSet<GroupId> {
         std::mem::take(&mut self.periodic)
     }
 }
@@ -160,7 +160,7 @@ pub(crate) fn visit<S: Environment>(
     context: &mut ShardContext<S>,
     holders: Vec<GroupId>,
 ) {
-    let mut ids = context.housekeeping.take_all();
+    let mut ids = context.housekeeping.take_periodic();
     ids.extend(holders);
 
     for id in &ids {

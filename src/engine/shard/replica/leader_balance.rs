@@ -94,7 +94,7 @@ impl Tenure {
         tick - self.elected_tick < REPORTS_WAIT_TICKS
     }
 
-    pub(crate) fn is_over(&self, tick: u64, delay_ticks: u64) -> bool {
+    pub(crate) fn is_wait_over(&self, tick: u64, delay_ticks: u64) -> bool {
         !self.is_chosen && tick - self.since_tick >= self.wait_ticks(delay_ticks)
     }
 }
@@ -219,7 +219,7 @@ impl Group {
         let is_due = self.is_leading()
             && self
                 .tenure
-                .is_over(tick, context.facts.rebalance_delay_ticks);
+                .is_wait_over(tick, context.facts.rebalance_delay_ticks);
         let Some(preferred) = self
             .preferred_leader(context)
             .filter(|preferred| *preferred != self.replica.number())
@@ -310,18 +310,21 @@ mod tests {
     fn patience_doubles_each_time_that_leadership_comes_back_soon() {
         let mut tenure = Tenure::default();
         tenure.begin(0, 100);
-        assert!(!tenure.is_over(99, 100));
-        assert!(tenure.is_over(100, 100));
+        assert!(!tenure.is_wait_over(99, 100));
+        assert!(tenure.is_wait_over(100, 100));
         tenure.on_hand_over(100);
         tenure.begin(150, 100);
-        assert!(!tenure.is_over(349, 100));
-        assert!(tenure.is_over(350, 100));
+        assert!(!tenure.is_wait_over(349, 100));
+        assert!(tenure.is_wait_over(350, 100));
         tenure.on_hand_over(350);
         tenure.begin(360, 100);
-        assert!(!tenure.is_over(759, 100));
+        assert!(!tenure.is_wait_over(759, 100));
         tenure.on_hand_over(760);
         tenure.begin(760 + 1_601, 100);
-        assert!(tenure.is_over(760 + 1_701, 100), "it stayed away for long");
+        assert!(
+            tenure.is_wait_over(760 + 1_701, 100),
+            "it stayed away for long"
+        );
     }
 
     #[test]
@@ -332,8 +335,8 @@ mod tests {
             tenure.on_hand_over(0);
         }
         let longest = 100 << REBALANCE_DOUBLINGS_MAX;
-        assert!(!tenure.is_over(longest - 1, 100));
-        assert!(tenure.is_over(longest, 100));
+        assert!(!tenure.is_wait_over(longest - 1, 100));
+        assert!(tenure.is_wait_over(longest, 100));
     }
 
     use margay_types::NodeId;

@@ -32,7 +32,7 @@ impl<S: Environment> ShardContext<S> {
         let verdict = self
             .log
             .ready_batches()
-            .map(|it| self.write_pacer.on_ready(it, hold_ns_max, now_ns));
+            .map(|it| self.write_pacer.decide(it, hold_ns_max, now_ns));
         // Call `submit` even if no batch is ready, because the log may have a failure to report.
         match verdict.unwrap_or(WriteDecision::Write) {
             WriteDecision::Write => self.write_counted(Log::submit),

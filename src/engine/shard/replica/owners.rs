@@ -5,7 +5,7 @@
 //! This is needed because a client may switch between both kinds of connection while its cluster changes its TLS mode.
 
 use crate::codes::Code;
-use crate::limits::SESSIONS_RESERVED_SHARE;
+use crate::limits::SESSIONS_RESERVED_DIVISOR;
 use crate::shard::parts::requests::requester::NOT_READY;
 use crate::shard::parts::{ConnectionId, Environment, Requester};
 use crate::shard::replica::{Group, Leader, ShardContext};
@@ -42,7 +42,7 @@ impl Group {
             Some(owner) if owner == principal.id => Ok(None),
             Some(_) => {
                 let (name, group) = (&principal.name, self.id());
-                let address = context.origins.of(connection).unwrap_or_default();
+                let address = context.origins.address_of(connection).unwrap_or_default();
                 let text =
                     format!("{name} at {address} asks for another's session in group {group}");
                 context.record(Code::AccessDenied, &text);
@@ -60,11 +60,15 @@ impl Group {
 
 impl Leader<'_> {
     /// Refuses a new session if `owner` has reached the limit of sessions per principal in this group.
-    pub(crate) fn check_share(&self, client: ClientId, owner: PrincipalId) -> Result<(), Refusal> {
+    pub(crate) fn check_session_quota(
+        &self,
+        client: ClientId,
+        owner: PrincipalId,
+    ) -> Result<(), Refusal> {
         let host = &self.machine.host;
         let sessions_max = host.limits().sessions_max;
-        let has_share =
-            host.sessions_owned_by(owner) >= sessions_max - sessions_max / SESSIONS_RESERVED_SHARE;
+        let has_share = host.sessions_owned_by(owner)
+            >= sessions_max - sessions_max / SESSIONS_RESERVED_DIVISOR;
         match has_share && host.session_of(client).is_none() {
             true => Err(Refusal::TooManySessions),
             false => Ok(()),

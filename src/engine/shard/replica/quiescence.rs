@@ -39,7 +39,7 @@ impl Quiescence {
 impl<S: Environment> ShardContext<S> {
     /// Registers that `group` relies on the shard heartbeats of `nodes`, if all of them sent one recently. Returns
     /// whether they did.
-    fn rely_on(&mut self, nodes: &[NodeId], group: GroupId) -> bool {
+    fn try_rely_on(&mut self, nodes: &[NodeId], group: GroupId) -> bool {
         let silence_ticks = self.timing.quiescence_timeout_ticks();
         let since_tick = (self.alarms.tick() + 1).saturating_sub(silence_ticks);
         self.peers.rely_on(nodes, group, since_tick)
@@ -70,7 +70,7 @@ impl Group {
         let is_due = self.is_settled()
             && !self.is_busy(context)
             && !self.replica.configuration().members().any(is_missed);
-        if !is_due || !context.rely_on(&nodes, group) {
+        if !is_due || !context.try_rely_on(&nodes, group) {
             return false;
         }
         self.send_quiescence(context, RestSays::Rest);
@@ -158,7 +158,7 @@ impl Group {
         let is_same_here = self
             .replica
             .can_quiesce_under(from, message.term, message.last);
-        if is_same_here && !self.is_busy(context) && context.rely_on(&[node], self.id()) {
+        if is_same_here && !self.is_busy(context) && context.try_rely_on(&[node], self.id()) {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();
         } else {

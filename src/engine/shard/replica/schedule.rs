@@ -45,7 +45,7 @@ pub(crate) fn apply_groups<S: Environment>(
         if let Some(group) = groups.get_mut(id) {
             group.clear_apply_flag();
             group.apply_committed(context);
-            group.write_checkpoint(context);
+            group.write_next_piece(context);
             group.schedule_housekeeping(context);
         }
     }

@@ -36,7 +36,7 @@ pub(crate) fn is_in_force<S: Environment>(context: &ShardContext<S>, machine: &s
 }
 
 /// Returns a description of the types of each machine that this binary has inspected.
-pub(crate) fn offers<S: Environment>(context: &ShardContext<S>) -> Vec<MachineTypes> {
+pub(crate) fn machine_types<S: Environment>(context: &ShardContext<S>) -> Vec<MachineTypes> {
     let registry = &context.registry;
     let offer = |name: &str| {
         let (types, mut offer) = (registry.types(name)?, MachineTypes::default());

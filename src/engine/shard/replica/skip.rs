@@ -233,7 +233,7 @@ impl Group {
         self.end_reads(context);
         self.replace_host(context, host, configuration);
         if let Some(mut leader) = self.as_leader() {
-            leader.wait_for_replay();
+            leader.block_until_replayed();
             leader.state.skips.repeat = missed;
         }
         self.mark_ready(context);
@@ -270,7 +270,7 @@ impl Leader<'_> {
             && request.callback == callback
             && self.state.skips.last != Some(failed)
         {
-            self.admit_skip(context)?;
+            self.make_space_for_skip(context)?;
             self.append(context, EntryKind::Skip, failed.as_bytes())?;
             self.state.skips.last = Some(failed);
         }
@@ -293,7 +293,10 @@ impl Leader<'_> {
 
     /// Makes space in the log for a skip, from the log's reserve if necessary. Unlike a command, a skip is admitted
     /// regardless of the leader's backlog.
-    fn admit_skip<S: Environment>(&self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
+    fn make_space_for_skip<S: Environment>(
+        &self,
+        context: &mut ShardContext<S>,
+    ) -> Result<(), Refusal> {
         let bytes = record::record_bytes(size_of::<Callback>());
         match context.log.make_space(bytes) || context.log.make_space_using_reserve(bytes) {
             true => Ok(()),

@@ -30,11 +30,11 @@ const WINDOW_NS: u64 = 60_000_000_000;
 const OCCURRENCES_MIN: u32 = 3;
 
 /// `health` shows its warning for this long after the last slow entry.
-const REASON_DURATION_NS: u64 = 10_000_000_000;
+const WARNING_DURATION_NS: u64 = 10_000_000_000;
 
 /// The recent slow entries of one instance of a machine. Empty until the first slow entry.
 #[derive(Debug, Default)]
-pub(crate) struct SlowEntries(Option<SlowMachine>);
+pub(crate) struct SlowEntries(Option<SlowWindow>);
 
 impl SlowEntries {
     /// Returns the warning for `health`, if slow entries are frequent and recent.
@@ -45,7 +45,7 @@ impl SlowEntries {
 
 /// The slow entries of a machine in the current window.
 #[derive(Debug)]
-pub(super) struct SlowMachine {
+pub(super) struct SlowWindow {
     since_ns: u64,
     last_ns: u64,
     times: u32,
@@ -53,11 +53,11 @@ pub(super) struct SlowMachine {
     last: Notice,
 }
 
-impl SlowMachine {
+impl SlowWindow {
     /// Counts a slow entry. Returns whether it starts a new window, and so should be logged.
     pub(crate) fn count(slow: &mut Option<Self>, last: &Notice, now_ns: u64) -> bool {
         match slow {
-            Some(slow) if !slow.is_over(now_ns) => {
+            Some(slow) if !slow.is_window_over(now_ns) => {
                 slow.times += 1;
                 slow.last = last.clone();
                 slow.last_ns = now_ns;
@@ -76,12 +76,12 @@ impl SlowMachine {
     }
 
     fn reason(&self, now_ns: u64) -> Option<&Notice> {
-        let is_new = now_ns.saturating_sub(self.last_ns) <= REASON_DURATION_NS;
+        let is_new = now_ns.saturating_sub(self.last_ns) <= WARNING_DURATION_NS;
         let is_lasting = self.times >= OCCURRENCES_MIN && is_new;
         is_lasting.then_some(&self.last)
     }
 
-    fn is_over(&self, now_ns: u64) -> bool {
+    fn is_window_over(&self, now_ns: u64) -> bool {
         now_ns.saturating_sub(self.since_ns) > WINDOW_NS
     }
 }
@@ -120,7 +120,7 @@ impl Group {
         }
         let (machine, _) = self.machine.host.machine();
         let last = Notice::of_slow_machine(self.id(), machine, &describe_entry(entry), took_ns);
-        if !is_slow || SlowMachine::count(&mut self.machine.slow.0, &last, context.now_ns) {
+        if !is_slow || SlowWindow::count(&mut self.machine.slow.0, &last, context.now_ns) {
             context.notices.push(last);
         }
     }

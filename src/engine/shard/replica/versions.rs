@@ -46,7 +46,7 @@ pub(crate) fn adopt<S: Environment>(
         space.send(context, None);
         stamps::send_all_stamps(groups, context, damaged);
         for group in groups.values_mut() {
-            group.enable_healing(context);
+            group.enable_log_checks(context);
         }
     }
     for (id, group) in groups.iter() {
@@ -122,7 +122,7 @@ impl<S: Environment> ShardContext<S> {
             record.kind() == RecordKind::Entry(EntryKind::Configuration)
                 && record
                     .entry()
-                    .is_some_and(|it| !Configuration::is_plain_payload(it.payload))
+                    .is_some_and(|it| !Configuration::is_version_1_payload(it.payload))
         };
         let members = records.iter().any(is_newer).then_some(Rules::MEMBERS);
         rules

@@ -57,7 +57,7 @@ impl Preamble {
 ///
 /// Since the cluster version [`Rules::HEALING`], the preamble does not identify the replica. All replicas then write
 /// the same bytes, so a member that is receiving a checkpoint can continue with another sender.
-pub(crate) fn preamble(
+pub(crate) fn encode_preamble(
     rules: Rules,
     created: &CreatedRecord,
     description: &Description,

@@ -7,7 +7,7 @@
 //! The *host part* of a checkpoint is the encoded state machine with its sessions and timers. It can be large, so it is
 //! not always read here. *Group 0* is the group that stores the cluster's metadata.
 
-use crate::limits::DEFERRED_BUILD_SHARE;
+use crate::limits::DEFERRED_BUILD_DIVISOR;
 use crate::shard::stored::checkpoint_format::DecodedStream;
 use crate::shard::stored::identity::Description;
 use crate::storage::payload::CreatedRecord;
@@ -243,7 +243,7 @@ impl ReadExtent {
             .checkpoint
             .as_ref()
             .map_or(0, |it| it.pointer.stream_bytes);
-        let is_large = bytes > log.segment_bytes() / DEFERRED_BUILD_SHARE;
+        let is_large = bytes > log.segment_bytes() / DEFERRED_BUILD_DIVISOR;
         let may_fit = memory_left_for_states(log.disk(), found.group) > bytes;
         match is_large && may_fit && found.group != GroupId::SYSTEM {
             true => Self::Header,

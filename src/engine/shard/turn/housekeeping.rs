@@ -43,7 +43,7 @@ impl<S: Environment> Shard<S> {
             journal::write(groups, context, records, FlushMode::Periodic);
         });
         self.audit.send(&mut SystemGroup::of(groups, context));
-        self.access.learn(groups, context);
+        self.access.refresh_grants(groups, context);
         repairs.request_replacements(context);
         self.tombstones.ask_about_removals(groups, context, repairs);
         manifest.persist_peers(&SystemGroup::of(groups, context));
@@ -51,7 +51,7 @@ impl<S: Environment> Shard<S> {
         self.nodes.persist(context);
         let (system, changes) = (&mut SystemGroup::of(groups, context), &mut self.changes);
         self.nodes.commit_addresses(system, changes, manifest);
-        self.leaving.follow_own_row(
+        self.leaving.drain_or_leave(
             groups,
             context,
             &self.nodes,
@@ -63,7 +63,7 @@ impl<S: Environment> Shard<S> {
         self.repacking
             .maintain(groups, context, &mut self.builds, may_repack);
         self.builds.maintain(groups, context);
-        checkpoint::end_pins(groups, context);
+        checkpoint::expire_pins(groups, context);
         cleaning::maintain_kept_entries(groups, context);
         self.visit_groups();
         self.retry_removals();
@@ -73,7 +73,7 @@ impl<S: Environment> Shard<S> {
         self.retry_creations();
         self.end_late_gathers();
         self.maintain_map_fallback();
-        divergence::end_if_outvoted(&self.groups, &mut self.context);
+        divergence::fail_if_outvoted(&self.groups, &mut self.context);
     }
 
     /// Runs the periodic tasks of the groups that have a task due, and of the groups that keep the log from freeing a

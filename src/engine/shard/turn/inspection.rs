@@ -63,7 +63,8 @@ impl<S: Environment> Shard<S> {
     /// Returns whether the cluster version and the format of the data directory both allow this shard to repair its
     /// replicas.
     pub fn can_repair(&self) -> bool {
-        self.context.format.knows(Rules::HEALING) && self.context.versions.rules() >= Rules::HEALING
+        self.context.format.covers(Rules::HEALING)
+            && self.context.versions.rules() >= Rules::HEALING
     }
 
     /// Returns the records of a group's entries from `first` to at most `last`, as far as they are cached in memory.

@@ -22,11 +22,11 @@ impl<S: Environment> Shard<S> {
         );
         schedule::check_invariants(&self.groups, &self.context);
         self.check_attachments();
-        self.check_subjects();
+        self.check_components();
     }
 
     /// Lets each component of the shard assert its own invariants.
-    fn check_subjects(&self) {
+    fn check_components(&self) {
         let (groups, context, repairs) = (&self.groups, &self.context, &self.repairs);
         self.manifest.check_invariants(context);
         context.nodes.check_invariants();
@@ -34,7 +34,7 @@ impl<S: Environment> Shard<S> {
             .check_invariants(groups, repairs, &self.tombstones);
         self.take_overs.check_invariants(groups, repairs);
         self.histories
-            .check_invariants(groups, repairs, |id| self.membership.has_invited_of(id));
+            .check_invariants(groups, repairs, |id| self.membership.has_invited_in(id));
         context
             .timing
             .check_invariants(self.manifest.durable_timeout());

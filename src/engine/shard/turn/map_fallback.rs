@@ -113,7 +113,7 @@ impl MapFallback {
     ///
     /// Returns `false` if the caller must forward the frame instead. That is the case for other kinds of frames, if
     /// this shard has no copy of the map, or if `HELD_BYTES_MAX` would be exceeded.
-    pub(crate) fn hold_for_first<S: Environment>(
+    pub(crate) fn hold_and_ping<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         connection: ConnectionId,
@@ -162,7 +162,7 @@ impl MapFallback {
 
     /// Sends a new copy of the map to each sibling whose copy is outdated. Called periodically, and has an effect only
     /// on shard 0.
-    pub(crate) fn copy_map<S: Environment>(
+    pub(crate) fn send_map_copies<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
     ) -> Result<(), Refusal> {

@@ -159,14 +159,14 @@ impl<S: Environment> Shard<S> {
         shard.restart_replicas(recovered.found.intact);
         shard.context.notify_siblings(|| SiblingPayload::Ready);
         disk_rollback::resume(&shard.groups, &mut shard.context);
-        shard.follow_format();
+        shard.announce_format();
         shard.resume_bootstrap();
         let system = &mut SystemGroup::of(&mut shard.groups, &mut shard.context);
         shard.manifest.persist_peers(system);
         shard
             .nodes
             .update_peers(system, &shard.manifest, &shard.repairs);
-        shard.nodes.end_if_gone(&mut shard.context);
+        shard.nodes.stop_if_gone(&mut shard.context);
         shard
     }
 
@@ -174,7 +174,7 @@ impl<S: Environment> Shard<S> {
     /// ticks that it has missed, which may send messages.
     ///
     /// Fails if the node belongs to no cluster, or if this shard has no active replica of the group.
-    pub(crate) fn enter(
+    pub(crate) fn group_for_request(
         &mut self,
         id: GroupId,
     ) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
@@ -256,7 +256,7 @@ impl<S: Environment> Shard<S> {
             }
             ColdResult::DiskSpace(to, bytes) => {
                 let query = self.health.on_disk_space(bytes);
-                self.gather_for(vec![to], query);
+                self.gather_or_refuse(vec![to], query);
             }
             ColdResult::FreeBytes(bytes) => self.health.on_free_bytes(&mut context.log, bytes),
             ColdResult::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
@@ -344,11 +344,11 @@ impl<S: Environment> Shard<S> {
         if std::mem::take(&mut self.has_system_applied) {
             let (groups, context) = (&mut self.groups, &mut self.context);
             upgrade::learn(groups, context, &self.space, &self.repairs);
-            self.access.learn(groups, context);
+            self.access.refresh_grants(groups, context);
             leader_balance::refresh_policies(groups, context);
-            self.follow_system();
+            self.apply_system_changes();
         }
-        self.answer_maps();
+        self.gather_for_maps();
         self.flush_steps();
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         upgrade::raise_format(system, &mut self.manifest);
@@ -368,7 +368,7 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Returns whether the shard has work to do even without new input. If so, the next turn should begin immediately.
-    pub fn has_more(&self) -> bool {
+    pub fn has_pending_work(&self) -> bool {
         self.context.has_work()
     }
 
@@ -393,7 +393,7 @@ impl<S: Environment> Shard<S> {
     /// * `GivenUp` if that wait has timed out.
     /// * `None` otherwise.
     pub fn unfinished_rewrite(&self) -> Option<RewriteStatus> {
-        self.stop.rewrite()
+        self.stop.rewrite_status()
     }
 
     /// Returns whether a requested shutdown may complete. That is the case once the shard has handed over its
@@ -408,7 +408,7 @@ impl<S: Environment> Shard<S> {
                 && !group.is_set_aside()
         };
         self.context.alarms.tick() >= until_tick
-            || !(self.audit.has_to_send(&self.context)
+            || !(self.audit.has_pending(&self.context)
                 || self.groups.values().any(|it| is_shared_leader(it)))
     }
 

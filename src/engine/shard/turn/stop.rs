@@ -43,7 +43,7 @@ pub enum RewriteStatus {
 }
 
 impl StopPhase {
-    pub(crate) const fn rewrite(self) -> Option<RewriteStatus> {
+    pub(crate) const fn rewrite_status(self) -> Option<RewriteStatus> {
         match self {
             Self::Rewriting { .. } => Some(RewriteStatus::Awaited),
             Self::HandingOver {

@@ -112,7 +112,7 @@ impl GroupCommit {
     }
 
     /// Returns whether there is a durable batch with records that no witness describes yet.
-    pub(crate) fn wants_witness(&self) -> bool {
+    pub(crate) fn needs_witness(&self) -> bool {
         self.unwitnessed
             .iter()
             .any(|(kind, _)| *kind == WriteKind::Ordinary)
@@ -282,7 +282,7 @@ mod tests {
         commit.on_submitted(WriteKind::IdleWitness, item(2), Vec::new());
         assert!(commit.has_slot());
         commit.on_completed(2);
-        assert!(!commit.wants_witness());
+        assert!(!commit.needs_witness());
         assert_eq!(commit.covered(), 1);
     }
 

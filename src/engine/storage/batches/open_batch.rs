@@ -138,9 +138,9 @@ impl OpenBatch {
             "direct writes start at a write unit"
         );
         assert!(
-            prefix.bytes() + bytes_max <= block.space_bytes(),
+            prefix.bytes() + bytes_max <= block.remaining_bytes(),
             "a batch of {bytes_max} bytes in a room of {}",
-            block.space_bytes()
+            block.remaining_bytes()
         );
         let hole = block.reserve_hole(prefix.bytes() + BATCH_HEADER_BYTES);
         let start = hole + prefix.bytes();
@@ -239,7 +239,7 @@ impl OpenBatch {
     /// Returns the size that the batch would have if it were sealed now with the largest witness. This does not seal
     /// it.
     #[must_use]
-    pub fn closed_bytes(&self) -> usize {
+    pub fn sealed_bytes_max(&self) -> usize {
         self.bytes_with(0, 0)
     }
 
@@ -251,7 +251,7 @@ impl OpenBatch {
     /// Splits off and returns the part of the block that the batch does not need. No more records may be appended
     /// afterwards.
     pub(crate) fn split_off_unused(&mut self) -> Block {
-        let end = self.start + self.closed_bytes();
+        let end = self.start + self.sealed_bytes_max();
         self.block.split_off(end)
     }
 
@@ -326,14 +326,14 @@ impl OpenBatch {
             self.block.append(entry.bytes());
         }
         let run = self.runs.last_mut().expect("a run is continued");
-        run.count += narrow(count);
-        run.bytes += narrow(bytes);
+        run.count += to_u32(count);
+        run.bytes += to_u32(bytes);
         taken
     }
 
     #[inline(always)]
     fn add_to_runs(&mut self, fields: &RecordFields, at: usize, bytes: usize) -> AppendedRecord {
-        let (offset, bytes) = (narrow(at - self.start), narrow(bytes));
+        let (offset, bytes) = (to_u32(at - self.start), to_u32(bytes));
         let run = Run::of(fields, offset, bytes);
         let extended = self.runs.last_mut().is_some_and(|last| last.extend(&run));
         if !extended {
@@ -343,7 +343,7 @@ impl OpenBatch {
         AppendedRecord {
             offset,
             bytes,
-            run: narrow(self.runs.len() - 1),
+            run: to_u32(self.runs.len() - 1),
         }
     }
 
@@ -403,15 +403,15 @@ impl OpenBatch {
             sequence: self.sequence,
             segment: context.segment,
             offset: context.offset,
-            length: narrow(length),
-            directory_offset: narrow(directory_at),
-            directory_length: narrow(directory.len()),
+            length: to_u32(length),
+            directory_offset: to_u32(directory_at),
+            directory_length: to_u32(directory.len()),
             witness_offset: if witness.is_empty() {
                 0
             } else {
-                narrow(witness_at)
+                to_u32(witness_at)
             },
-            witness_length: narrow(witness.len()),
+            witness_length: to_u32(witness.len()),
             durable_sequence: context.durable_sequence,
             directory_checksum,
             witness_checksum: witness
@@ -465,7 +465,7 @@ impl OpenBatch {
     }
 }
 
-fn narrow(number: usize) -> u32 {
+fn to_u32(number: usize) -> u32 {
     u32::try_from(number).expect("a batch is at most 2 MiB")
 }
 

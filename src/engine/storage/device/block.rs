@@ -150,7 +150,7 @@ impl Block {
 
     /// Returns the number of bytes that can still be appended.
     #[must_use]
-    pub fn space_bytes(&self) -> usize {
+    pub fn remaining_bytes(&self) -> usize {
         self.capacity_bytes() - self.written
     }
 
@@ -292,9 +292,9 @@ impl Block {
 
     fn grow(&mut self, count: usize) -> usize {
         assert!(
-            count <= self.space_bytes(),
+            count <= self.remaining_bytes(),
             "{count} bytes for a room of {}",
-            self.space_bytes()
+            self.remaining_bytes()
         );
         let start = self.written;
         self.written += count;
@@ -476,7 +476,10 @@ mod tests {
         let mut block = pool.try_take().unwrap();
         block.append(b"first");
         let mut rest = block.split_off(4096);
-        assert_eq!((block.space_bytes(), rest.space_bytes()), (4091, 4096));
+        assert_eq!(
+            (block.remaining_bytes(), rest.remaining_bytes()),
+            (4091, 4096)
+        );
         let start = rest.append(b"behind");
         block.append(b" and more");
         assert_eq!((start, &rest.as_slice()[..]), (4096, &b"behind"[..]));

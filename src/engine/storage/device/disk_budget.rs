@@ -106,7 +106,7 @@ impl DiskBudget {
     ///
     /// For a small write, only the bandwidth limit is considered. Such a write is one operation however many commands
     /// it holds, so refusing commands would not save any IOPS.
-    pub(crate) fn load_ns(&self, bytes: u64, now_ns: u64) -> u64 {
+    pub(crate) fn drain_time_ns(&self, bytes: u64, now_ns: u64) -> u64 {
         match bytes > DISK_OPERATION_BYTES {
             true => self.debt_ns(now_ns) + self.cost_ns(bytes),
             false => self.bytes.ahead_ns(now_ns) + self.bytes_ns(bytes),
@@ -206,7 +206,7 @@ mod tests {
         let budget = budget();
         (0..500).for_each(|_| budget.charge(4096, false, 0));
         assert_eq!(
-            [4096, 1 << 20].map(|it| budget.load_ns(it, 0) / 100_000_000),
+            [4096, 1 << 20].map(|it| budget.drain_time_ns(it, 0) / 100_000_000),
             [0, 5]
         );
     }

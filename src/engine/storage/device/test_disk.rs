@@ -1,7 +1,7 @@
 //! Implements `Disk` in memory, for unit tests.
 //!
 //! The `async` file operations complete at once. Durable writes of the log (*hot* writes) wait in a queue until the
-//! test performs them with `take_write`. This disk cannot crash; crashes are tested with the simulator's disk.
+//! test performs them with `perform_write`. This disk cannot crash; crashes are tested with the simulator's disk.
 
 use crate::storage::device::background_io::BackgroundIo;
 use crate::storage::device::block::{Block, Slice};
@@ -35,7 +35,7 @@ pub(crate) struct TestFile(Bytes);
 #[derive(Clone, Default)]
 pub(crate) struct TestDisk {
     files: Rc<RefCell<BTreeMap<PathBuf, Bytes>>>,
-    /// The durable writes that wait for `take_write`.
+    /// The durable writes that wait for `perform_write`.
     hot: Rc<RefCell<VecDeque<HotWrite>>>,
     tasks: Rc<RefCell<Vec<ColdTask>>>,
     /// The free space, in bytes.
@@ -49,8 +49,8 @@ pub(crate) struct TestDisk {
     /// The total duration of all pauses.
     pub(crate) paused: Rc<Cell<Duration>>,
     /// For this kind of background I/O, `book_pause` behaves as if 31 other shards were doing the same work.
-    pub(crate) shared: Rc<Cell<Option<BackgroundIo>>>,
-    /// The number of pauses that were booked for the kind of I/O in `shared`.
+    pub(crate) contended_kind: Rc<Cell<Option<BackgroundIo>>>,
+    /// The number of pauses that were booked for the kind of I/O in `contended_kind`.
     pub(crate) bookings: Rc<Cell<usize>>,
     /// If set, `spawn_blocking` starts a real thread, and each `pause` returns `Pending` once.
     pub(crate) is_concurrent: bool,
@@ -69,9 +69,9 @@ impl TestDisk {
     }
 
     /// Performs the oldest queued durable write, and returns it.
-    pub(crate) fn take_write(&self) -> Option<HotWrite> {
+    pub(crate) fn perform_write(&self) -> Option<HotWrite> {
         let write = self.hot.borrow_mut().pop_front()?;
-        put(&write.file.0, write.offset, &write.bytes);
+        write_at(&write.file.0, write.offset, &write.bytes);
         Some(write)
     }
 
@@ -90,7 +90,7 @@ impl TestDisk {
     }
 
     /// Returns the paths of all segment files.
-    pub(crate) fn names(&self) -> Vec<PathBuf> {
+    pub(crate) fn segment_paths(&self) -> Vec<PathBuf> {
         let files = self.files.borrow();
         let is_segment = |path: &&PathBuf| path.extension().is_some_and(|it| it == "segment");
         files.keys().filter(is_segment).cloned().collect()
@@ -113,7 +113,7 @@ pub(crate) fn run<F: Future>(future: F) -> F::Output {
     }
 }
 
-fn put(file: &Bytes, offset: u64, bytes: &[u8]) {
+fn write_at(file: &Bytes, offset: u64, bytes: &[u8]) {
     let start = usize::try_from(offset).unwrap();
     let mut file = file.borrow_mut();
     let end = file.len().max(start + bytes.len());
@@ -164,7 +164,7 @@ impl Disk for TestDisk {
         }
         let free = self.free.get().checked_sub(size_bytes);
         self.free.set(free.ok_or(io::ErrorKind::StorageFull)?);
-        put(&file.0, size_bytes, &[]);
+        write_at(&file.0, size_bytes, &[]);
         Ok(())
     }
 
@@ -202,7 +202,7 @@ impl Disk for TestDisk {
     }
 
     async fn write(&self, file: &TestFile, offset_bytes: u64, bytes: Slice) -> io::Result<usize> {
-        put(&file.0, offset_bytes, &bytes);
+        write_at(&file.0, offset_bytes, &bytes);
         Ok(bytes.len())
     }
 
@@ -249,7 +249,7 @@ impl Disk for TestDisk {
     }
 
     fn book_pause(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
-        let is_shared = self.shared.get() == Some(io_kind);
+        let is_shared = self.contended_kind.get() == Some(io_kind);
         self.bookings.update(|count| count + usize::from(is_shared));
         31 * pause * u32::from(is_shared)
     }

@@ -143,7 +143,7 @@ impl BatchHeader {
     #[must_use]
     pub fn encode(&self) -> [u8; BATCH_HEADER_BYTES] {
         assert!(
-            self.has_valid_offsets(),
+            self.is_consistent(),
             "a header that would not be read back: {self:?}"
         );
         let mut layout = Layout {
@@ -199,7 +199,7 @@ impl BatchHeader {
             });
         }
         let header = Self::from_layout(layout);
-        if !header.has_valid_offsets() {
+        if !header.is_consistent() {
             return Err(BatchError::Offsets);
         }
         Ok((header, HeaderHash::of(bytes)))
@@ -229,7 +229,7 @@ impl BatchHeader {
 
     /// Returns whether header, records, directory and witness are in this order, aligned, and within the size limits.
     /// Also checks that the durable sequence is lower than the batch's own sequence.
-    fn has_valid_offsets(&self) -> bool {
+    fn is_consistent(&self) -> bool {
         let directory_end = u64::from(self.directory_offset) + u64::from(self.directory_length);
         let witness_end = u64::from(self.witness_offset) + u64::from(self.witness_length);
         let witness_fits = match self.witness_length {

@@ -188,7 +188,7 @@ impl<'a> RecordView<'a> {
 
     /// Returns whether the record header at the start of `bytes` has the given group and kind. The checksum is not
     /// verified.
-    pub(crate) fn claims(bytes: &[u8], group: GroupId, kind: RecordKind) -> bool {
+    pub(crate) fn claims_group_and_kind(bytes: &[u8], group: GroupId, kind: RecordKind) -> bool {
         let header = Header::ref_from_prefix(bytes);
         header.is_ok_and(|(it, _)| (it.group.get(), it.kind) == (group.number(), kind.number()))
     }

@@ -131,7 +131,7 @@ impl<D: Disk> Log<D> {
         );
         let meta = MetaRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
         let address = self.append_meta(meta, &[], Waiter::Core(write))?;
-        self.note_cancellation();
+        self.mark_supersedes_older();
         let removed = self.groups.expect_mut(group).truncate(from);
         self.retire_entries(address.sequence, removed);
         Ok(Sequence(address.sequence))
@@ -155,7 +155,7 @@ impl<D: Disk> Log<D> {
         let meta = MetaRecord::new(RecordKind::Marks, group).at(Term::ZERO, newest);
         let payload = payload::encode_marks(marks);
         let address = self.append_meta(meta, &[&payload], Waiter::Nobody)?;
-        self.note_cancellation();
+        self.mark_supersedes_older();
         Ok(Sequence(address.sequence))
     }
 
@@ -239,7 +239,7 @@ impl<D: Disk> Log<D> {
     pub fn recover_group(&mut self, group: GroupId, number: u32) -> Result<(), StorageError> {
         let meta = MetaRecord::new(RecordKind::Recovered, group).at(Term::new(number), Index::ZERO);
         self.append_meta(meta, &[], Waiter::Nobody)?;
-        self.note_cancellation();
+        self.mark_supersedes_older();
         self.groups.expect_mut(group).on_recovered(number);
         Ok(())
     }
@@ -251,7 +251,7 @@ impl<D: Disk> Log<D> {
     pub fn remove_group(&mut self, group: GroupId) -> Result<Sequence, StorageError> {
         let meta = MetaRecord::new(RecordKind::GroupRemoved, group);
         let address = self.append_meta(meta, &[], Waiter::Nobody)?;
-        self.note_cancellation();
+        self.mark_supersedes_older();
         self.ledger.forget_pointers(group);
         self.kept.remove(group, address.sequence, &mut self.ledger);
         if let Some(mut removed) = self.groups.remove(group) {
@@ -268,7 +268,7 @@ impl<D: Disk> Log<D> {
 
     /// Marks the current segment as containing a record that cancels older records, such as a truncation. The segment
     /// must then outlive all older segments. Otherwise recovery would bring the cancelled records back.
-    pub(super) fn note_cancellation(&mut self) {
+    pub(super) fn mark_supersedes_older(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
         segment.live.has_cancellations = true;
     }
@@ -353,7 +353,7 @@ impl<D: Disk> Log<D> {
             }
         }
         if fields.kind != RecordKind::Entry(EntryKind::CommandPlain) {
-            self.on_other_entry(fields, address);
+            self.on_non_plain_entry(fields, address);
         }
         self.note_write(fields.group, write);
         Sequence(address.sequence)
@@ -363,11 +363,11 @@ impl<D: Disk> Log<D> {
     /// commands that the state machine may keep as part of its state.
     #[cold]
     #[inline(never)]
-    fn on_other_entry(&mut self, fields: &RecordFields, address: RecordAddress) {
+    fn on_non_plain_entry(&mut self, fields: &RecordFields, address: RecordAddress) {
         if fields.kind == RecordKind::Entry(EntryKind::Configuration) {
             let group = self.groups.expect_mut(fields.group);
             group.configurations.push(fields.index);
-            self.note_cancellation();
+            self.mark_supersedes_older();
         } else if fields.kind == RecordKind::Entry(EntryKind::CommandKeeping) {
             let open = self.open.as_ref().expect("the entry is in it");
             let bytes = open

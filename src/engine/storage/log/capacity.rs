@@ -82,7 +82,7 @@ impl<D: Disk> Log<D> {
     fn index_space_level(&self) -> SpaceLevel {
         let most = self.index_items_max;
         match self.index_items {
-            few if few < most - most / limits::INDEX_SOFT_SHARE => SpaceLevel::Free,
+            few if few < most - most / limits::INDEX_SOFT_DIVISOR => SpaceLevel::Free,
             many if many < most => SpaceLevel::Soft,
             _ => SpaceLevel::Hard,
         }
@@ -90,7 +90,7 @@ impl<D: Disk> Log<D> {
 
     fn disk_space_level(&self) -> SpaceLevel {
         let spares = self.spares.state().borrow();
-        if spares.can_make() {
+        if spares.can_make_spare() {
             // Also count the segments that the disk's free space would hold, but that do not exist yet. Otherwise a log
             // that uses segments as fast as they are created would notice a full disk only after using all of it.
             let is_short = spares.obtainable_count() < FREE_SPARES_MIN + self.added_reserve;
@@ -141,10 +141,10 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn bytes_left_with_reserve(&self) -> u64 {
         let spares = self.spares.state().borrow();
-        if spares.can_make() {
+        if spares.can_make_spare() {
             return u64::MAX;
         }
-        let kept = self.segment_bytes / limits::LAST_SEGMENT_RESERVE_SHARE;
+        let kept = self.segment_bytes / limits::LAST_SEGMENT_RESERVE_DIVISOR;
         let tail = self.segment_bytes.saturating_sub(self.tail_offset + kept);
         tail + spares.ready_count() as u64 * self.segment_bytes
     }
@@ -215,7 +215,7 @@ impl<D: Disk> Log<D> {
     #[inline(always)]
     fn has_segment_space(&self, bytes: usize, purpose: SpacePurpose) -> bool {
         let fits =
-            |kept| self.tail_offset + self.most_bytes_with(bytes) + kept <= self.segment_bytes;
+            |kept| self.tail_offset + self.bytes_needed_max(bytes) + kept <= self.segment_bytes;
         let spares = self.spares.state().borrow();
         let ready = spares.ready_count();
         let has_beyond_reserve = match ready {
@@ -223,10 +223,10 @@ impl<D: Disk> Log<D> {
             limits::RESERVE_SEGMENTS => fits(0),
             _ => true,
         };
-        let has_space = match (purpose, spares.can_make()) {
+        let has_space = match (purpose, spares.can_make_spare()) {
             (SpacePurpose::Ordinary, _) | (SpacePurpose::Reclamation, true) => has_beyond_reserve,
             (SpacePurpose::Reclamation, false) => {
-                ready > 0 || fits(self.segment_bytes / limits::LAST_SEGMENT_RESERVE_SHARE)
+                ready > 0 || fits(self.segment_bytes / limits::LAST_SEGMENT_RESERVE_DIVISOR)
             }
             (SpacePurpose::Heads, true) => ready > 0 || fits(self.reserved_tail_bytes),
             (SpacePurpose::Heads, false) => ready > 0 || fits(0),
@@ -241,22 +241,22 @@ impl<D: Disk> Log<D> {
     /// fraction of the space of separate batches.
     pub(super) fn waits_for_spare(&self) -> bool {
         let Some(open) = &self.open else { return false };
-        let end = self.tail_offset + open.batch.closed_bytes() as u64;
+        let end = self.tail_offset + open.batch.sealed_bytes_max() as u64;
         let is_near_end = end + self.reserved_tail_bytes > self.segment_bytes;
         let spares = self.spares.state().borrow();
-        is_near_end && spares.ready_count() == 0 && spares.can_make()
+        is_near_end && spares.ready_count() == 0 && spares.can_make_spare()
     }
 
     /// Returns an upper bound on the segment space that the open batch and further records of `bytes` bytes need
     /// together.
-    fn most_bytes_with(&self, bytes: usize) -> u64 {
+    fn bytes_needed_max(&self, bytes: usize) -> u64 {
         let batches = bytes / self.options.batch_bytes_max + 1;
         let directory = directory_bytes(self.options.runs_max());
         let frame = OpenBatch::bytes_min(directory, self.options.witness_bytes_max());
         let open = self
             .open
             .as_ref()
-            .map_or(0, |open| open.batch.closed_bytes());
+            .map_or(0, |open| open.batch.sealed_bytes_max());
         (open + bytes + batches * (frame + self.heads_bytes_max())) as u64
     }
 

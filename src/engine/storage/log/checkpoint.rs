@@ -63,7 +63,7 @@ impl<D: Disk> Log<D> {
             .state()
             .borrow_mut()
             .trimmer
-            .on_chunk(bytes.len());
+            .on_checkpoint_chunk(bytes.len());
         let state = self.groups.expect_mut(group);
         let is_same =
             |next: &NextCheckpoint| next.at == at && next.stream_epoch == header.stream_epoch;
@@ -147,7 +147,7 @@ impl<D: Disk> Log<D> {
             // recovery ignores damage to it. So the removal needs a truncation record of its own.
             let meta = MetaRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
             self.append_meta(meta, &[], Waiter::Nobody)?;
-            self.note_cancellation();
+            self.mark_supersedes_older();
         }
         let pointer = CheckpointPointer {
             // A nonzero `first_origin` marks the checkpoint as streamed. The value is greater than the sequence of
@@ -237,7 +237,7 @@ impl<D: Disk> Log<D> {
         self.ledger
             .retire(address.sequence, UseKind::Checkpoint, segments);
         self.ledger
-            .expect_pointer(address.sequence, group, pointer.at.index);
+            .queue_pointer(address.sequence, group, pointer.at.index);
         if pointer.first_origin > 0 {
             self.install_stream(group, pointer, configuration, address.sequence);
         }
@@ -253,7 +253,7 @@ impl<D: Disk> Log<D> {
         configuration: Index,
         sequence: u64,
     ) {
-        self.note_cancellation();
+        self.mark_supersedes_older();
         let group = self.groups.expect_mut(id);
         let at = pointer.at;
         let removed = match pointer.tail {

@@ -61,7 +61,7 @@ impl<D: Disk> Log<D> {
             open.batch.append(&fields, &[&head.encode()]);
             self.heads_from = Some(GroupId::new(id.number() + 1));
         }
-        self.finish_heads();
+        self.note_if_heads_complete();
     }
 
     /// Returns an upper bound on the bytes that head records and recollections add to the next batch.
@@ -86,7 +86,7 @@ impl<D: Disk> Log<D> {
 
     /// Checks whether every group has a head record in the current segment. If so, records the sequence of the batch
     /// that completes these head records.
-    pub(super) fn finish_heads(&mut self) {
+    pub(super) fn note_if_heads_complete(&mut self) {
         let Some(from) = self.heads_from else { return };
         if self.groups.from(from).next().is_some() {
             return;

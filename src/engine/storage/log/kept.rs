@@ -80,7 +80,7 @@ impl<D: Disk> Log<D> {
     /// A caller can wait until the returned batch is covered. Waiting for the log's newest batch instead might never
     /// end: an idle log ends with a batch that only confirms earlier batches, and nothing covers that batch.
     #[must_use]
-    pub fn newest_for_kept(&self, group: GroupId) -> Sequence {
+    pub fn batch_awaited_by_kept(&self, group: GroupId) -> Sequence {
         let copies = Sequence(self.kept.newest_relocation().unwrap_or(0));
         copies.max(self.pointer_sequence(group))
     }

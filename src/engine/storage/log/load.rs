@@ -100,7 +100,7 @@ impl<F: Clone> CoalescedRead<F> {
             };
             let bytes = block.bytes().get(start..start + item.length as usize);
             let picker = EntryPicker::of(request, &part);
-            if !picker.take(item, bytes.unwrap_or_default(), loaded)? {
+            if !picker.append_wanted(item, bytes.unwrap_or_default(), loaded)? {
                 if let (Some(read_cache), Ok(read)) = (read_cache, whole)
                     && loaded.last < item.last
                 {
@@ -424,7 +424,7 @@ impl EntryPicker {
 
     /// Appends the wanted entries of `item` to `loaded`, skipping all other records in `bytes`. Returns whether the
     /// caller should continue with the next item.
-    fn take(
+    fn append_wanted(
         &self,
         item: &IndexItem,
         bytes: &[u8],

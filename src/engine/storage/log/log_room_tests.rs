@@ -43,7 +43,7 @@ fn a_log_that_knows_its_free_space_reaches_the_soft_mark_before_its_last_spare()
     while log.spare_bytes() == ready_bytes {
         append(&mut log, GROUP, &[7; 9000]);
         log.submit().unwrap();
-        let write = disk.take_write().unwrap();
+        let write = disk.perform_write().unwrap();
         log.on_written(write.token, Ok(write.bytes.len())).unwrap();
     }
     assert_eq!(log.space_level(), SpaceLevel::Soft);
@@ -253,7 +253,7 @@ fn full_batches_carry_heads_too() {
             append(&mut log, GROUP, &[7; 9000]);
         }
         log.submit().unwrap();
-        let write = disk.take_write().unwrap();
+        let write = disk.perform_write().unwrap();
         log.on_written(write.token, Ok(write.bytes.len())).unwrap();
         disk.run_tasks();
     }

@@ -16,7 +16,7 @@ fn scrubbing_shares_the_budget_of_the_node() {
         let mut log = with_groups(&disk, options);
         fill(&mut log, &disk, GROUP, 1);
         rest(&mut log, &disk);
-        disk.shared.set(io_kind);
+        disk.contended_kind.set(io_kind);
         disk.paused.take();
         let wanted = log.next_to_scrub(0).unwrap();
         assert_eq!(run(is_intact(&disk, &wanted)), Some(true));

@@ -188,7 +188,7 @@ fn storage_s_own_records_carry_the_sequence_of_their_batch() {
         .save_hard_state(GROUP, HardState::default(), WriteId(1))
         .unwrap();
     log.submit().unwrap();
-    let write = disk.take_write().unwrap();
+    let write = disk.perform_write().unwrap();
     let view = BatchView::parse(&write.bytes).unwrap();
     let record = RecordView::parse(view.record_bytes()).unwrap();
     assert_eq!(
@@ -211,16 +211,16 @@ fn the_manifest_tells_of_a_full_segment_only_when_its_last_batch_is_durable() {
         append(&mut log, GROUP, &[7; 9000]);
         log.submit().unwrap();
         while log.segments.len() < 2 && disk.writes_in_flight() > 1 {
-            let write = disk.take_write().unwrap();
+            let write = disk.perform_write().unwrap();
             log.on_written(write.token, Ok(write.bytes.len())).unwrap();
         }
     }
     assert!(
-        !log.segments[0].is_noted_full,
+        !log.segments[0].is_end_recorded,
         "its last batch is under way"
     );
     settle(&mut log, &disk);
-    assert!(log.segments[0].is_noted_full);
+    assert!(log.segments[0].is_end_recorded);
 }
 
 /// Room that `make_space` has promised is there, whatever the sizes and whenever writes return. All entries can be read
@@ -325,7 +325,7 @@ fn a_flipped_bit_in_an_empty_segment_damages_no_group() {
     let_go(&mut log, &disk, OTHER);
     assert_eq!(log.segments.len(), 3, "the second is gone");
     drop(log);
-    let empty = disk.names().pop().unwrap();
+    let empty = disk.segment_paths().pop().unwrap();
     let file = run(disk.open(&empty, OpenMode::Existing)).unwrap();
     run(disk.write(&file, 100, Block::copy_of(&[1]).as_slice())).unwrap();
     let (log, _) = restarted(&disk, 2);

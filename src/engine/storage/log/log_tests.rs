@@ -151,7 +151,7 @@ fn append_in(log: &mut Log<TestDisk>, group: GroupId, term: u32, payload: &[u8])
 fn settle(log: &mut Log<TestDisk>, disk: &TestDisk) -> Vec<(GroupId, WriteId)> {
     let mut reported = Vec::new();
     log.submit().unwrap();
-    while let Some(write) = disk.take_write() {
+    while let Some(write) = disk.perform_write() {
         let written = Ok(write.bytes.len());
         reported.extend_from_slice(log.on_written(write.token, written).unwrap());
         log.submit().unwrap();
@@ -206,7 +206,7 @@ fn a_write_that_spans_batches_is_reported_by_the_last_of_them() {
     let mut reported = Vec::new();
     let mut batches = 0;
     log.submit().unwrap();
-    while let Some(returned) = disk.take_write() {
+    while let Some(returned) = disk.perform_write() {
         batches += 1;
         let written = Ok(returned.bytes.len());
         let told = log.on_written(returned.token, written).unwrap();
@@ -224,7 +224,7 @@ fn a_lone_append_starts_its_write_at_once_and_is_reported_when_it_returns() {
     append(&mut log, GROUP, b"alone");
     log.submit().unwrap();
     assert_eq!(disk.writes_in_flight(), 1);
-    let write = disk.take_write().unwrap();
+    let write = disk.perform_write().unwrap();
     let reported = log.on_written(write.token, Ok(write.bytes.len())).unwrap();
     assert_eq!(reported, [(GROUP, WriteId(1))]);
 }
@@ -241,10 +241,10 @@ fn what_arrives_during_a_write_leaves_in_the_next_and_each_group_is_reported_onc
         log.submit().unwrap();
     }
     assert_eq!(disk.writes_in_flight(), 1, "one write in flight");
-    let first = disk.take_write().unwrap();
+    let first = disk.perform_write().unwrap();
     log.on_written(first.token, Ok(first.bytes.len())).unwrap();
     log.submit().unwrap();
-    let second = disk.take_write().unwrap();
+    let second = disk.perform_write().unwrap();
     let reported = log
         .on_written(second.token, Ok(second.bytes.len()))
         .unwrap();
@@ -342,7 +342,7 @@ fn received_runs_leave_the_same_bytes_index_and_reports_as_single_records() {
                 log.append_all_received(part, WriteId(write)).unwrap();
             }
             log.submit().unwrap();
-            while let Some(write) = disk.take_write() {
+            while let Some(write) = disk.perform_write() {
                 let reported = log.on_written(write.token, Ok(write.bytes.len())).unwrap();
                 writes.push((write.bytes.to_vec(), reported.to_vec()));
                 log.submit().unwrap();
@@ -422,7 +422,7 @@ fn a_failed_and_a_short_write_are_final() {
         let mut log = with_groups(&disk, options());
         append(&mut log, GROUP, b"lost");
         log.submit().unwrap();
-        let write = disk.take_write().unwrap();
+        let write = disk.perform_write().unwrap();
         let durable = log.durable();
         assert!(matches!(
             log.on_written(write.token, result),
@@ -452,7 +452,7 @@ fn completions_out_of_order_are_reported_as_a_prefix() {
     log.submit().unwrap();
     append(&mut log, OTHER, b"second");
     log.submit().unwrap();
-    let (first, second) = (disk.take_write().unwrap(), disk.take_write().unwrap());
+    let (first, second) = (disk.perform_write().unwrap(), disk.perform_write().unwrap());
     assert!(
         log.on_written(second.token, Ok(second.bytes.len()))
             .unwrap()

@@ -96,7 +96,7 @@ pub(super) struct Segment<F> {
     pub(super) heads_complete: Option<u64>,
     /// Whether the segment's final range of batches has been recorded for the next write of the manifest (the log's
     /// list of segments).
-    pub(super) is_noted_full: bool,
+    pub(super) is_end_recorded: bool,
     /// The number of bytes written to the segment. It is set when this process switches to the next segment, and is 0
     /// otherwise.
     pub(super) written_bytes: u64,
@@ -398,7 +398,7 @@ impl<D: Disk> Log<D> {
             self.open_for(record::record_bytes(payload::HEAD_BYTES))?;
             return self.submit();
         }
-        if self.commit.wants_witness() {
+        if self.commit.needs_witness() {
             self.open_for(0)?;
             if let Some(batch) = self.open.take() {
                 self.write(batch, WriteKind::IdleWitness, false);
@@ -436,7 +436,7 @@ impl<D: Disk> Log<D> {
     /// Evicts most of the cached batches, and returns the free memory to the allocator. The cache grows again with
     /// later writes.
     pub(crate) fn shrink_cache(&mut self) {
-        self.evict_old_batches(self.options.retained_bytes / limits::SHRUNK_CACHE_SHARE);
+        self.evict_old_batches(self.options.retained_bytes / limits::SHRUNK_CACHE_DIVISOR);
         self.pool.trim();
     }
 
@@ -455,7 +455,7 @@ impl<D: Disk> Log<D> {
 /// of a segment.
 fn groups_max(segment_bytes: u64) -> usize {
     let head = record::record_bytes(payload::HEAD_BYTES) as u64;
-    let fitting = segment_bytes / limits::HEAD_SHARE / head;
+    let fitting = segment_bytes / limits::HEAD_DIVISOR / head;
     usize::try_from(fitting)
         .unwrap_or(usize::MAX)
         .min(limits::GROUPS_PER_NODE_MAX)
@@ -481,7 +481,7 @@ impl<F> Segment<F> {
             live,
             pin: Rc::new(()),
             heads_complete: None,
-            is_noted_full: false,
+            is_end_recorded: false,
             written_bytes: 0,
         }
     }

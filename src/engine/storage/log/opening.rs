@@ -38,7 +38,7 @@ impl<D: Disk> Log<D> {
             "the heads of {} groups take too much of a segment",
             contents.groups.len()
         );
-        let spares = Self::spares_of(&disk, &options, &contents);
+        let spares = Self::build_spares(&disk, &options, &contents);
         let restart = contents.restart;
         let segments = contents.segments.into_iter();
         let mut log = Self {
@@ -84,11 +84,11 @@ impl<D: Disk> Log<D> {
         log.update_reservations();
         log.note_full_segments();
         log.spares.wake();
-        log.finish_heads();
+        log.note_if_heads_complete();
         log
     }
 
-    fn spares_of(disk: &D, options: &LogOptions, contents: &LogContents<D>) -> Spares<D> {
+    fn build_spares(disk: &D, options: &LogOptions, contents: &LogContents<D>) -> Spares<D> {
         let in_use = contents
             .segments
             .split_last()

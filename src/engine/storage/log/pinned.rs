@@ -85,7 +85,7 @@ impl<D: Disk> Log<D> {
     /// * the unused segments that wait for older segments to be freed, if any of these older segments has entries of
     ///   the group.
     #[must_use]
-    pub fn segments_for_members(&self, group: GroupId) -> usize {
+    pub fn segments_for_laggards(&self, group: GroupId) -> usize {
         let state = self.groups.expect(group);
         let mut stretches = state.tail.stretches();
         let covered: Index = state.checkpoint_covered;

@@ -22,7 +22,7 @@ impl<D: Disk> Log<D> {
         records: &[RecordView<'_>],
         write: WriteId,
     ) -> Result<(), StorageError> {
-        for mut run in records.chunk_by(continues) {
+        for mut run in records.chunk_by(continues_run) {
             while let Some((first, others)) = run.split_first() {
                 self.append_received(first, write)?;
                 if others.is_empty() {
@@ -79,7 +79,7 @@ impl<D: Disk> Log<D> {
 
 /// Returns whether `next` continues the run of `one`. Only plain commands qualify, because other entries may need extra
 /// bookkeeping.
-fn continues(one: &RecordView<'_>, next: &RecordView<'_>) -> bool {
+fn continues_run(one: &RecordView<'_>, next: &RecordView<'_>) -> bool {
     let is_plain =
         |it: &RecordView<'_>| matches!(it.kind(), RecordKind::Entry(EntryKind::CommandPlain));
     is_plain(one)

@@ -134,7 +134,7 @@ impl<D: Disk> Log<D> {
         let last = self.segments.back()?.live.name.number;
         let groups = self.groups.from(GroupId::SYSTEM);
         let holders =
-            groups.filter_map(|(id, group)| Some((group.would_free(|| applied(id))?, id)));
+            groups.filter_map(|(id, group)| Some((group.freeable_segment(|| applied(id))?, id)));
         let holders: Vec<((u64, u32), GroupId)> = holders
             .filter(|((_, segment), _)| *segment != last)
             .collect();
@@ -273,7 +273,7 @@ impl<D: Disk> Log<D> {
             .state()
             .borrow()
             .trimmer
-            .is_idle_after_deletions();
+            .is_quiet_after_deletions();
         let (enough, least_bytes) = match self.space_level() {
             // A few entries of the remaining groups must not keep the segments of deleted groups in use.
             SpaceLevel::Free if is_idle_after_deletions => (1, self.checkpoint_bytes),
@@ -446,7 +446,7 @@ impl<D: Disk> Log<D> {
     /// Returns whether the segment at position `at` of `segments` may be freed.
     ///
     /// Unless the segment is the oldest, the end of its predecessor must have been recorded for the next manifest
-    /// (`is_noted_full`). That lets recovery see that the segment was freed, and not lost.
+    /// (`is_end_recorded`). That lets recovery see that the segment was freed, and not lost.
     fn can_free(&self, at: usize) -> bool {
         let Some(segment) = self.segments.get(at) else {
             return false;
@@ -457,7 +457,7 @@ impl<D: Disk> Log<D> {
             .checked_sub(1)
             .and_then(|before| self.segments.get(before));
         let is_bounded =
-            before.is_none_or(|before| before.is_noted_full && !segment.live.has_cancellations);
+            before.is_none_or(|before| before.is_end_recorded && !segment.live.has_cancellations);
         is_bounded
             && !segment.live.is_held
             && segment.live.last_sequence <= self.commit.covered()

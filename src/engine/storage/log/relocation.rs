@@ -44,7 +44,7 @@ const CHECKPOINT_BYTES_PER_ENTRY: u64 = 8;
 
 /// Limits the copying that is done to unblock segments while space is short. For each blocked segment, this many
 /// segments' worth of entries may be copied. The limit does not apply at `SpaceLevel::Hard` and above.
-const WAITING_COST_MAX: u64 = 4;
+const UNBLOCKING_COST_MAX: u64 = 4;
 
 /// A segment whose kept entries should be copied out.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +96,7 @@ impl<D: Disk> Log<D> {
     ) -> Option<RelocationSource> {
         self.keeping_groups().next()?;
         let space = self.bytes_left_with_reserve();
-        let space = space.saturating_sub(self.largest_live_set_bytes());
+        let space = space.saturating_sub(self.kept_checkpoint_bytes_max());
         let is_ready = |name: SegmentName| {
             self.relocation_bytes_max(self.kept.usage(name.number).bytes) <= space && is_ready(name)
         };
@@ -120,7 +120,8 @@ impl<D: Disk> Log<D> {
         let excess = (held as u64 * self.segment_bytes).saturating_sub(2 * live_bytes);
         // Unblocking a single segment may require copying all kept entries, because all older segments must be freed
         // first.
-        let is_cheap = live_bytes <= (waiting as u64 + 1) * self.segment_bytes * WAITING_COST_MAX;
+        let is_cheap =
+            live_bytes <= (waiting as u64 + 1) * self.segment_bytes * UNBLOCKING_COST_MAX;
         let is_worth_all =
             excess > 0 || (is_short && is_cheap) || self.space_level() >= SpaceLevel::Hard;
         let best =
@@ -217,7 +218,7 @@ impl<D: Disk> Log<D> {
 
     /// Estimates the size of the largest checkpoint among the groups with kept entries. Space for it must remain,
     /// because only a checkpoint can free kept entries.
-    fn largest_live_set_bytes(&self) -> u64 {
+    fn kept_checkpoint_bytes_max(&self) -> u64 {
         let sizes = self.kept.groups().map(|(id, addresses)| {
             let listed = addresses.len() as u64 * CHECKPOINT_BYTES_PER_ENTRY;
             listed.max(self.groups.expect(id).checkpoint_bytes)
@@ -233,7 +234,7 @@ impl<D: Disk> Log<D> {
     /// * the spares for checkpoints. These hold the largest checkpoint of a group with kept entries, or the next
     ///   checkpoints of all groups (`checkpoint_reserve`), whichever needs more.
     pub(super) fn adjust_reserve(&mut self) {
-        let for_checkpoint = self.largest_live_set_bytes() / self.segment_bytes;
+        let for_checkpoint = self.kept_checkpoint_bytes_max() / self.segment_bytes;
         let for_relocation = usize::from(self.keeping_groups().next().is_some());
         let reserve = for_relocation
             + usize::try_from(for_checkpoint)
@@ -366,7 +367,7 @@ impl<D: Disk> Log<D> {
         };
         self.relocated_bytes += source.map_or(0, |_| u64::from(at.length));
         self.ledger.hold(at.sequence, UseKind::Kept, at.segment);
-        self.kept.expect_relocation(PendingRelocation {
+        self.kept.queue_relocation(PendingRelocation {
             sequence: at.sequence,
             group,
             addresses: addresses.collect(),

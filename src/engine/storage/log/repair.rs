@@ -46,7 +46,7 @@ impl<D: Disk> Log<D> {
             sequence: open.batch.sequence(),
         };
         if record.kind() == RecordKind::Entry(EntryKind::Configuration) {
-            self.note_cancellation();
+            self.mark_supersedes_older();
         }
         self.hold_last_segment();
         Ok(rewritten)
@@ -88,7 +88,7 @@ impl<D: Disk> Log<D> {
         for kind in [RecordKind::Truncation, RecordKind::Accepted] {
             let meta = MetaRecord::new(kind, group).at(Term::ZERO, from);
             self.append_meta(meta, &[], Waiter::Nobody)?;
-            self.note_cancellation();
+            self.mark_supersedes_older();
         }
         Ok(())
     }

@@ -58,7 +58,7 @@ impl<D: Disk> Log<D> {
     #[cold]
     #[inline(never)]
     fn open_next(&mut self, record_bytes: usize) -> Result<(), StorageError> {
-        self.close();
+        self.close_open_batch();
         let opened = self.new_batch(record_bytes);
         self.open = Some(opened.inspect_err(|failure| self.failure = Some(failure.clone()))?);
         if record_bytes > 0 {
@@ -71,7 +71,7 @@ impl<D: Disk> Log<D> {
     pub(super) fn open_for_two(&mut self, first: usize, second: usize) -> Result<(), StorageError> {
         let open = self.open.as_ref();
         if open.is_some_and(|open| !open.batch.has_space_for_two(first, second)) {
-            self.close();
+            self.close_open_batch();
         }
         self.open_for(first + second + directory::RUN_BYTES)?;
         Ok(())
@@ -81,14 +81,14 @@ impl<D: Disk> Log<D> {
     ///
     /// Many small records can fill a batch's directory (its list of records) while most of its memory block is still
     /// unused. That memory is left for the next batch.
-    fn close(&mut self) {
+    fn close_open_batch(&mut self) {
         let Some(mut open) = self.open.take() else {
             return;
         };
         if open.batch.is_directory_full() {
             self.leftover_block = Some(open.batch.split_off_unused());
         }
-        self.tail_offset += open.batch.closed_bytes() as u64;
+        self.tail_offset += open.batch.sealed_bytes_max() as u64;
         self.full.push_back(open);
     }
 
@@ -115,10 +115,10 @@ impl<D: Disk> Log<D> {
         let bytes_max = usize::try_from(left)
             .unwrap_or(usize::MAX)
             .min(self.options.batch_bytes_max)
-            .min(block.space_bytes() - prefix.bytes());
+            .min(block.remaining_bytes() - prefix.bytes());
         let sequence = self.next_sequence;
         self.next_sequence += 1;
-        let runs = self.batch_cache.newest_runs();
+        let runs = self.batch_cache.newest_run_count();
         let segment = self.segments.back().expect("a log writes to a segment");
         let offset = u32::try_from(self.tail_offset).expect("segments are at most 2 GiB");
         Ok(PendingBatch {
@@ -145,7 +145,7 @@ impl<D: Disk> Log<D> {
             return true;
         }
         segment.live.name.is_unfilled()
-            && self.tail_offset >= self.segment_bytes / limits::UNFILLED_SHARE
+            && self.tail_offset >= self.segment_bytes / limits::UNFILLED_DIVISOR
             && self.spares.state().borrow().has_filled()
     }
 
@@ -165,7 +165,7 @@ impl<D: Disk> Log<D> {
         if let Some(rest) = self
             .leftover_block
             .take()
-            .filter(|rest| rest.space_bytes() >= wanted)
+            .filter(|rest| rest.remaining_bytes() >= wanted)
         {
             return Ok(rest);
         }
@@ -202,7 +202,7 @@ impl<D: Disk> Log<D> {
         }));
         self.tail_offset = limits::SEGMENT_HEADER_BYTES as u64;
         self.heads_from = Some(GroupId::SYSTEM);
-        self.finish_heads();
+        self.note_if_heads_complete();
         self.spares.wake();
         Ok(())
     }
@@ -219,7 +219,7 @@ impl<D: Disk> Log<D> {
             segment_bytes: self.segment_bytes,
             durable_sequence: self.commit.durable(),
             previous: self.last_hash,
-            length: is_full.then(|| pending.batch.closed_bytes()),
+            length: is_full.then(|| pending.batch.sealed_bytes_max()),
         };
         let (mut sealed, rest) = pending.batch.seal(&context, witness.as_ref());
         if !is_full {
@@ -266,7 +266,7 @@ impl<D: Disk> Log<D> {
         let (full, open) = (&self.full, &self.open);
         for segment in self.segments.iter_mut().rev().skip(1) {
             let live = &segment.live;
-            if segment.is_noted_full {
+            if segment.is_end_recorded {
                 break;
             }
             let is_waiting = full
@@ -278,7 +278,7 @@ impl<D: Disk> Log<D> {
             }
             let holds = FullSegment::new(live.first_sequence, live.last_sequence, live.last_hash);
             self.spares.state().borrow_mut().on_full(live.name, holds);
-            segment.is_noted_full = true;
+            segment.is_end_recorded = true;
         }
     }
 }

@@ -52,7 +52,7 @@ impl BatchCache {
     }
 
     /// Returns the number of runs in the newest batch, as an estimate for the next batch.
-    pub(crate) fn newest_runs(&self) -> usize {
+    pub(crate) fn newest_run_count(&self) -> usize {
         self.batches.back().map_or(0, |batch| batch.runs.len())
     }
 
@@ -143,7 +143,7 @@ impl<'a> BatchLender<'a> {
                 } else {
                     let skipped = first.since(run.first);
                     let count = last.min(run.last()).since(run.first.plus(skipped)) + 1;
-                    if !lent.take(&whole, run.first, skipped, count) {
+                    if !lent.add_records(&whole, run.first, skipped, count) {
                         return false;
                     }
                 }
@@ -215,7 +215,7 @@ impl CachedEntries {
     ///
     /// The very first record is added regardless of its size. Otherwise an entry that exceeds the limit could never be
     /// returned.
-    fn take(&mut self, run: &Slice, run_first: Index, skipped: u64, count: u64) -> bool {
+    fn add_records(&mut self, run: &Slice, run_first: Index, skipped: u64, count: u64) -> bool {
         let start = (0..skipped).fold(0, |at, _| at + size_at(run, at));
         let mut end = start;
         for number in 0..count {

@@ -194,7 +194,7 @@ impl GroupLog {
     ///
     /// Returns `None` if the segment has an entry after `next()`, because the segment would stay in use. Also returns
     /// `None` if the newest checkpoint already replaces these entries, because another checkpoint would not help.
-    pub(crate) fn would_free(&self, next: impl FnOnce() -> Index) -> Option<(u64, u32)> {
+    pub(crate) fn freeable_segment(&self, next: impl FnOnce() -> Index) -> Option<(u64, u32)> {
         let oldest = self.tail.stretches().next()?;
         let there = self.tail.stretches();
         let there = there.take_while(|stretch| stretch.segment == oldest.segment);

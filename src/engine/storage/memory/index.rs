@@ -345,7 +345,7 @@ impl TailIndex {
     /// Returns the item that contains entry `wanted`.
     #[inline]
     pub(crate) fn item_of(&self, wanted: Index) -> Option<IndexItem> {
-        let (_, stretch) = self.stretch_for(wanted)?;
+        let (_, stretch) = self.stretch_of_unchecked(wanted)?;
         let item = stretch.get(stretch.find(wanted));
         item.filter(|item| item.first <= wanted)
     }
@@ -368,13 +368,13 @@ impl TailIndex {
 
     /// Returns the stretch that contains entry `wanted`, and its position among the stretches.
     fn stretch_of(&self, wanted: Index) -> Option<(usize, &Stretch)> {
-        self.stretch_for(wanted)
+        self.stretch_of_unchecked(wanted)
             .filter(|(_, it)| it.first() <= wanted)
     }
 
     /// Like `stretch_of`, but may also return the stretch if `wanted` has been released from it. Checking that would
     /// read the stretch's oldest item, which is rarely in the CPU cache.
-    fn stretch_for(&self, wanted: Index) -> Option<(usize, &Stretch)> {
+    fn stretch_of_unchecked(&self, wanted: Index) -> Option<(usize, &Stretch)> {
         let newest = self.newest.as_ref()?;
         let (at, stretch) = match newest.base <= wanted {
             true => (self.older.len(), newest),

@@ -178,7 +178,7 @@ impl KeptEntries {
     }
 
     /// Queues copies that were just appended. `on_covered` switches to their addresses.
-    pub(in crate::storage) fn expect_relocation(&mut self, relocation: PendingRelocation) {
+    pub(in crate::storage) fn queue_relocation(&mut self, relocation: PendingRelocation) {
         self.relocations.push_back(relocation);
     }
 

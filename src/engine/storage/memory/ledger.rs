@@ -34,7 +34,7 @@ pub(in crate::storage) struct UseCounts {
 }
 
 impl UseCounts {
-    fn of(&mut self, what: UseKind) -> &mut u64 {
+    fn count_mut(&mut self, what: UseKind) -> &mut u64 {
         match what {
             UseKind::Entries => &mut self.entries,
             UseKind::Checkpoint => &mut self.checkpoints,
@@ -63,7 +63,7 @@ impl SegmentLedger {
         segments: impl IntoIterator<Item = u32>,
     ) {
         for segment in segments {
-            *self.uses.entry(segment).or_default().of(what) += 1;
+            *self.uses.entry(segment).or_default().count_mut(what) += 1;
         }
     }
 
@@ -74,7 +74,7 @@ impl SegmentLedger {
         segments: impl IntoIterator<Item = u32>,
     ) {
         for segment in segments {
-            let uses = self.uses.get_mut(&segment).map(|uses| uses.of(what));
+            let uses = self.uses.get_mut(&segment).map(|uses| uses.count_mut(what));
             let uses = uses.filter(|uses| **uses > 0);
             *uses.unwrap_or_else(|| panic!("{what:?} in segment {segment} are used by nobody")) -=
                 1;
@@ -109,7 +109,7 @@ impl SegmentLedger {
     }
 
     /// Queues the group's checkpoint at index `at`. `take_pointer` returns it once batch `sequence` is covered.
-    pub(in crate::storage) fn expect_pointer(&mut self, sequence: u64, group: GroupId, at: Index) {
+    pub(in crate::storage) fn queue_pointer(&mut self, sequence: u64, group: GroupId, at: Index) {
         let latest = self.pointers.back().map_or(0, |(latest, ..)| *latest);
         assert!(
             latest <= sequence,

@@ -52,7 +52,7 @@ use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use analysis::findings::{Findings, analyze};
 use margay_types::GroupId;
 use restarting::files::LogFiles;
-use restarting::group::contents_of;
+use restarting::group::take_contents;
 use restarting::restart::RestartOutcome;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -177,7 +177,7 @@ async fn contents<D: Disk>(
         .open_used(&files, is_held, cancelling_segments)
         .await?;
     let spares = outcome.roles.open_spares(&files).await?;
-    let groups: Vec<GroupContents> = groups.iter_mut().filter_map(contents_of).collect();
+    let groups: Vec<GroupContents> = groups.iter_mut().filter_map(take_contents).collect();
     Ok(LogContents {
         log_id: files.manifest.log_id,
         directory: files.directory,

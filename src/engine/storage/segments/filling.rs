@@ -81,7 +81,7 @@ async fn allocate<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result
     match disk.allocate(&file, size_bytes).await {
         Ok(()) => Ok((file, true)),
         Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok((file, false)),
-        Err(error) => Err(full_by_quota(error)),
+        Err(error) => Err(quota_as_full(error)),
     }
 }
 
@@ -102,7 +102,7 @@ pub(crate) async fn write_zeros<D: Disk>(
         let piece = zeros.part(0..left.min(zeros.len()));
         let length = piece.len();
         let written = disk.write(file, at, piece).await;
-        if written.map_err(full_by_quota)? != length {
+        if written.map_err(quota_as_full)? != length {
             return Err(io::ErrorKind::StorageFull.into());
         }
         at += length as u64;
@@ -117,12 +117,12 @@ pub(crate) async fn write_zeros<D: Disk>(
             FillPace::Stop => break,
         }
     }
-    disk.sync(file).await.map_err(full_by_quota)
+    disk.sync(file).await.map_err(quota_as_full)
 }
 
 /// Converts an exhausted quota into the error for a full disk. The disk itself may still have free space, but the
 /// remedy is the same: provide more space.
-fn full_by_quota(error: io::Error) -> io::Error {
+fn quota_as_full(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::QuotaExceeded {
         io::Error::new(io::ErrorKind::StorageFull, error)
     } else {

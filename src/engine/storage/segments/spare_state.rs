@@ -193,7 +193,7 @@ impl<F: Clone> SpareState<F> {
     }
 
     /// Returns whether another spare can probably be created or recycled.
-    pub(crate) fn can_make(&self) -> bool {
+    pub(crate) fn can_make_spare(&self) -> bool {
         let may_fill = self.entries.len() < self.segments_max && !self.is_disk_full;
         may_fill || !self.freed.is_empty()
     }
@@ -256,7 +256,7 @@ impl<F: Clone> SpareState<F> {
 
     /// Returns whether there is work that must not wait for the slow removal of a surplus spare.
     pub(super) fn has_urgent_work(&self) -> bool {
-        self.is_manifest_stale || self.can_reuse() || self.must_fill()
+        self.is_manifest_stale || self.can_reuse() || self.must_create()
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -293,7 +293,7 @@ impl<F: Clone> SpareState<F> {
     ///
     /// Freed segments count as spares, because they will be recycled. They do not count if no spare is ready and the
     /// next freed segment is still being read, so that the log does not wait for that read.
-    pub(super) fn must_fill(&self) -> bool {
+    pub(super) fn must_create(&self) -> bool {
         let is_stuck = self.ready.is_empty() && !self.can_reuse();
         let coming = if is_stuck { 0 } else { self.freed.len() };
         self.ready.len() + coming < self.wanted
@@ -314,7 +314,7 @@ impl<F: Clone> SpareState<F> {
         }
         // Creating a segment takes priority over a removal, unless the new segment may need the space that the removal
         // frees.
-        let must_fill = self.must_fill();
+        let must_fill = self.must_create();
         if let Some(surplus) = self.surplus.take_if(|_| self.is_space_needed || !must_fill) {
             return Some(SpareStep::Shrink(surplus));
         }
@@ -329,7 +329,7 @@ impl<F: Clone> SpareState<F> {
         if must_fill {
             let mut taken: BTreeSet<u32> = self.entries.keys().copied().collect();
             taken.extend(self.surplus.as_ref().map(SurplusSegment::number));
-            return Some(SpareStep::Fill(free_number(taken.into_iter())));
+            return Some(SpareStep::Fill(first_unused_number(taken.into_iter())));
         }
         let Some(unfilled) = self.unfilled() else {
             return std::mem::take(&mut self.may_have_orphans).then_some(SpareStep::RemoveOrphan);
@@ -341,7 +341,7 @@ impl<F: Clone> SpareState<F> {
 }
 
 /// Returns the smallest positive number that is not in `listed`. `listed` must be in ascending order.
-pub(crate) fn free_number(listed: impl Iterator<Item = u32>) -> u32 {
+pub(crate) fn first_unused_number(listed: impl Iterator<Item = u32>) -> u32 {
     let taken = (1..)
         .zip(listed)
         .take_while(|(number, listed)| number == listed);

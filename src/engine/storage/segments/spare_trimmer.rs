@@ -77,7 +77,7 @@ impl SpareTrimmer {
 
     /// Exempts a checkpoint chunk of `bytes` bytes from the write rate. A quiet log thus stays quiet during a
     /// checkpoint, and can remove the segments that the checkpoint frees at once.
-    pub(crate) fn on_chunk(&mut self, bytes: usize) {
+    pub(crate) fn on_checkpoint_chunk(&mut self, bytes: usize) {
         self.counted_bytes += bytes as u64;
     }
 
@@ -99,7 +99,7 @@ impl SpareTrimmer {
     }
 
     /// Returns whether the log is quiet, and groups that filled at least one segment were deleted recently.
-    pub(crate) fn is_idle_after_deletions(&self) -> bool {
+    pub(crate) fn is_quiet_after_deletions(&self) -> bool {
         let deletions = self.deletions.as_ref();
         self.is_quiet() && deletions.is_some_and(|it| it.deleted_count > 0)
     }
@@ -107,7 +107,7 @@ impl SpareTrimmer {
     /// Returns how many segments may be removed from a log with `listed` segments in total. The caller limits the
     /// result to the spares beyond the `wanted` number.
     pub(super) fn surplus_count(&self, listed: usize, wanted: usize) -> usize {
-        if self.is_idle_after_deletions() {
+        if self.is_quiet_after_deletions() {
             listed
         } else if self.is_quiet() {
             // Keep the wanted spares, the full segments that trigger a checkpoint, one segment with older checkpoints,

@@ -231,9 +231,9 @@ impl<D: Disk> Spares<D> {
             let surplus_bytes = (state.surplus_count() as u64 + 1) * self.segment_bytes;
             state.is_space_needed =
                 state.is_disk_full || surplus::is_space_needed(surplus_bytes, free_bytes);
-            state.is_space_needed || state.trimmer.is_idle_after_deletions()
+            state.is_space_needed || state.trimmer.is_quiet_after_deletions()
         };
-        let pause = surplus::pause_of(self.pause, is_expedited);
+        let pause = surplus::removal_pause(self.pause, is_expedited);
         let is_urgent = || is_expedited || self.state.borrow().has_urgent_work();
         self.disk
             .wait_for_booked_pause(BackgroundIo::Removal, pause, is_urgent)

@@ -184,7 +184,7 @@ fn spares_that_nobody_needed_for_long_are_removed_piece_by_piece() {
     switch(&spares, &disk, 1);
     assert_eq!(listed(&disk).len(), 2, "one was in use, one is to be ready");
     assert_eq!(spares.state().borrow().ready_count(), 2);
-    assert_eq!(disk.names().len(), 2);
+    assert_eq!(disk.segment_paths().len(), 2);
     assert_eq!(disk.punched.get(), 2 * (128 << 10));
 }
 
@@ -211,7 +211,7 @@ fn live(spares: &Spares<TestDisk>, disk: &TestDisk, seconds: Range<u64>, pace_by
         spares.wake();
         disk.run_tasks();
     }
-    disk.names().len()
+    disk.segment_paths().len()
 }
 
 fn delete(spares: &Spares<TestDisk>, bytes: u64) {
@@ -246,7 +246,11 @@ fn a_checkpoint_does_not_make_a_log_busy() {
     let disk = TestDisk::new();
     let spares = after_a_burst(&disk);
     live(&spares, &disk, 0..9, 0);
-    spares.state().borrow_mut().trimmer.on_chunk(100 << 20);
+    spares
+        .state()
+        .borrow_mut()
+        .trimmer
+        .on_checkpoint_chunk(100 << 20);
     assert!(live(&spares, &disk, 9..10, 10 << 20) < 12);
 }
 
@@ -310,7 +314,7 @@ fn spares_are_removed_slowly_unless_their_room_is_missed() {
         disk.free.set(free_segments * spares.segment_bytes);
         spares.wake();
         disk.run_tasks();
-        assert_eq!(disk.names().len(), 2);
+        assert_eq!(disk.segment_paths().len(), 2);
         disk.paused.get().as_millis()
     };
     // Both slowly, only the second one slowly, and both in a hurry.
@@ -321,7 +325,7 @@ fn spares_are_removed_slowly_unless_their_room_is_missed() {
 fn a_removal_shares_the_budget_of_the_node_unless_it_is_hurried() {
     let disk = TestDisk::new();
     let spares = with_surplus(&disk);
-    disk.shared.set(Some(BackgroundIo::Removal));
+    disk.contended_kind.set(Some(BackgroundIo::Removal));
     disk.free.set(31 * spares.segment_bytes);
     spares.wake();
     disk.run_tasks();
@@ -332,7 +336,7 @@ fn a_removal_shares_the_budget_of_the_node_unless_it_is_hurried() {
 fn filling_shares_the_budget_of_the_node() {
     let [alone, shared] = [None, Some(BackgroundIo::Filling)].map(|io_kind| {
         let disk = TestDisk::new();
-        disk.shared.set(io_kind);
+        disk.contended_kind.set(io_kind);
         let (own, pace) = (disk.clone(), || FillPace::After(Duration::from_millis(1)));
         disk.spawn(Box::pin(async move {
             fill(&own, "spare".as_ref(), 1 << 20, pace).await.unwrap();
@@ -346,7 +350,7 @@ fn filling_shares_the_budget_of_the_node() {
 #[test]
 fn filling_that_becomes_urgent_waits_for_no_other_shard() {
     let (disk, pause) = (TestDisk::new(), Duration::from_millis(1));
-    disk.shared.set(Some(BackgroundIo::Filling));
+    disk.contended_kind.set(Some(BackgroundIo::Filling));
     let own = disk.clone();
     disk.spawn(Box::pin(async move {
         let pace = || match own.paused.get() < 3 * pause {
@@ -374,7 +378,11 @@ fn a_freed_segment_does_not_wait_for_a_removal() {
     take_steps(&spares, 3);
     spares.wake();
     disk.run_tasks();
-    assert_eq!(disk.names().len(), 3, "the second one was needed after all");
+    assert_eq!(
+        disk.segment_paths().len(),
+        3,
+        "the second one was needed after all"
+    );
 }
 
 #[test]
@@ -392,7 +400,7 @@ fn a_new_segment_waits_for_a_removal_only_if_room_is_short() {
         let listed = listed(&disk).into_iter().map(|entry| entry.name.number);
         assert_eq!(listed.collect::<Vec<_>>(), numbers);
         let paths = numbers.map(|number| segment_path(Path::new(DIRECTORY), number));
-        assert_eq!(disk.names(), paths);
+        assert_eq!(disk.segment_paths(), paths);
     }
 }
 
@@ -408,7 +416,7 @@ fn a_surplus_file_that_cannot_be_removed_is_no_failure() {
     spares.wake();
     disk.run_tasks();
     assert!(spares.state().borrow().failure().is_none());
-    assert_eq!((listed(&disk).len(), disk.names().len()), (2, 4));
+    assert_eq!((listed(&disk).len(), disk.segment_paths().len()), (2, 4));
 }
 
 #[test]
@@ -425,7 +433,7 @@ fn the_next_life_removes_what_an_interrupted_removal_left_and_nothing_else() {
     put("8.segment", OpenMode::New, &[0]);
     put("00000009.segment", OpenMode::New, &[0]);
     take_steps(&before, 1);
-    assert_eq!(disk.names().len(), 7);
+    assert_eq!(disk.segment_paths().len(), 7);
     let state = SpareState::new(listed(&disk), Vec::new(), 0, 16);
     let (manifest, numbers) = (before.manifest.take(), (1, SEGMENT_BYTES, Duration::ZERO));
     Spares::new(
@@ -439,7 +447,7 @@ fn the_next_life_removes_what_an_interrupted_removal_left_and_nothing_else() {
     disk.run_tasks();
     let mut kept = [2, 3, 4, 7].map(|it| segment_path(directory, it)).to_vec();
     kept.push(directory.join("8.segment"));
-    assert_eq!(disk.names(), kept);
+    assert_eq!(disk.segment_paths(), kept);
 }
 
 #[test]
@@ -480,16 +488,19 @@ fn a_full_disk_is_no_failure_and_is_tried_again_only_when_told() {
     disk.free.set(1000);
     spares.wake();
     disk.run_tasks();
-    assert!(!spares.state().borrow().can_make());
+    assert!(!spares.state().borrow().can_make_spare());
     assert!(spares.state().borrow().failure().is_none());
     disk.free.set(u64::MAX);
     spares.wake();
     disk.run_tasks();
     assert_eq!(spares.state().borrow().ready_count(), 1);
     spares.state().borrow_mut().try_again();
-    assert!(!spares.state().borrow().can_make(), "nothing is known yet");
+    assert!(
+        !spares.state().borrow().can_make_spare(),
+        "nothing is known yet"
+    );
     spares.wake();
     disk.run_tasks();
     assert_eq!(spares.state().borrow().ready_count(), 2);
-    assert!(spares.state().borrow().can_make());
+    assert!(spares.state().borrow().can_make_spare());
 }

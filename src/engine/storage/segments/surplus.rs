@@ -10,7 +10,7 @@
 //! files alone. If a crash undoes the first hole, the file keeps its header, and stays until a new file gets its
 //! number.
 
-use crate::limits::{REMOVE_BYTES, REMOVE_PAUSES, SEGMENT_HEADER_BYTES, SURPLUS_SHARE};
+use crate::limits::{REMOVE_BYTES, REMOVE_PAUSE_FACTOR, SEGMENT_HEADER_BYTES, SURPLUS_DIVISOR};
 use crate::storage::device::block::{Block, is_blank};
 use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::format::segment::{segment_number, segment_path};
@@ -30,15 +30,15 @@ pub(crate) struct SurplusSegment<F> {
 /// Returns whether the surplus spares are so large, relative to the free disk space, that their removal should be sped
 /// up.
 pub(crate) fn is_space_needed(surplus_bytes: u64, free_bytes: u64) -> bool {
-    surplus_bytes > free_bytes / SURPLUS_SHARE
+    surplus_bytes > free_bytes / SURPLUS_DIVISOR
 }
 
 /// Returns the pause after each removed piece. It is derived from `fill_pause`, the pause between two writes when a new
 /// segment is filled with zeros.
-pub(crate) fn pause_of(fill_pause: Duration, is_expedited: bool) -> Duration {
+pub(crate) fn removal_pause(fill_pause: Duration, is_expedited: bool) -> Duration {
     match is_expedited {
-        true => fill_pause / REMOVE_PAUSES,
-        false => fill_pause * REMOVE_PAUSES,
+        true => fill_pause / REMOVE_PAUSE_FACTOR,
+        false => fill_pause * REMOVE_PAUSE_FACTOR,
     }
 }
 

@@ -255,7 +255,7 @@ impl Disk for RingDisk {
     }
 
     fn reserve_memory(&self, before_bytes: u64, bytes: u64) -> u64 {
-        memory::reserve(before_bytes, bytes)
+        memory::change_reserve(before_bytes, bytes)
     }
 
     async fn free_bytes(&self, path: &Path) -> io::Result<u64> {

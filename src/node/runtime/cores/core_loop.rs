@@ -239,8 +239,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         if let Some(core) = &mut self.core {
             core.begin_turn();
         }
-        self.take_completions(now_ns);
-        self.take_messages(now_ns);
+        self.handle_completions(now_ns);
+        self.handle_messages(now_ns);
         if self.parts.mailbox.take_stop_request() {
             self.request_stop(now_ns);
         }
@@ -262,7 +262,7 @@ impl<C: Core + 'static> CoreLoop<C> {
 
     /// Handles the available completions, for at most about `COMPLETIONS_TIME_MAX`. Without the limit, thousands of
     /// small requests could delay ticks, heartbeats and sends.
-    fn take_completions(&mut self, now_ns: u64) {
+    fn handle_completions(&mut self, now_ns: u64) {
         let end_ns = BootClock.now_ns() + nanoseconds(COMPLETIONS_TIME_MAX);
         while let Some(completion) = self.parts.ring.next_completion() {
             if completion.purpose != Purpose::Tick {

@@ -9,7 +9,7 @@
 
 use crate::config::Driver;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::host::resource_limits::process_limits;
+use crate::runtime::host::resource_limits::raise_limits;
 use crate::runtime::kernel::buffers::ReceiveBufferSizes;
 use crate::runtime::kernel::files::FileOptions;
 use crate::runtime::kernel::ring::Ring;
@@ -25,7 +25,7 @@ pub(super) struct DriverChoice {
     /// The first failure of any shard's io_uring test.
     refusal: Arc<OnceLock<UringRefusal>>,
     /// The barrier at which the shards wait until all have finished their tests.
-    trying: WaitGroup,
+    tests_done: WaitGroup,
 }
 
 impl DriverChoice {
@@ -33,7 +33,7 @@ impl DriverChoice {
         Self {
             configured,
             refusal: Arc::default(),
-            trying: WaitGroup::new(),
+            tests_done: WaitGroup::new(),
         }
     }
 
@@ -59,7 +59,7 @@ impl DriverChoice {
     /// Blocks until all shards have tested io_uring. Returns the reason for using epoll, or `None` if io_uring is used.
     /// Fails if io_uring is required but unavailable.
     pub(super) fn wait(self) -> Result<Option<String>, RuntimeError> {
-        self.trying.wait();
+        self.tests_done.wait();
         match (self.configured, self.refusal.get().cloned()) {
             (Driver::Epoll, _) => Ok(Some("io.driver is epoll".to_owned())),
             (Driver::Uring, Some(refusal)) => Err(RuntimeError::NoIoUring { refusal }),
@@ -74,7 +74,7 @@ impl DriverChoice {
 /// # Errors
 /// Returns `NoIoUring` if the kernel refuses a ring. The error explains what an administrator can change.
 pub fn try_io_uring(shard_count: usize) -> Result<(), RuntimeError> {
-    let _raised = process_limits();
+    let _raised = raise_limits();
     // Receive buffers do not count towards the limit on locked memory, so tiny buffers are enough for the test.
     let sizes = ReceiveBufferSizes {
         buffer_bytes: 1,

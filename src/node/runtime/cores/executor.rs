@@ -149,7 +149,7 @@ pub struct Executor<C> {
     counters: Vec<Arc<LoopCounters>>,
     threads: Vec<JoinHandle<Result<Option<Code>, RuntimeError>>>,
     /// The helper thread, which makes blocking file system calls for the shards.
-    files_thread: JoinHandle<()>,
+    helper_thread: JoinHandle<()>,
     shutdown: ShutdownWatch,
 }
 
@@ -184,7 +184,7 @@ impl<C: Core + 'static> Executor<C> {
         M: Future<Output = Result<C, RuntimeError>> + 'static,
     {
         assert!(!config.shards.is_empty(), "a server has at least one shard");
-        let limits = resource_limits::process_limits();
+        let limits = resource_limits::raise_limits();
         let shares = resource_limits::descriptor_shares(limits, config.shards.len())?;
         let clients_max = shares.clients_max.min(config.clients_max);
         let config = ExecutorConfig {
@@ -193,7 +193,7 @@ impl<C: Core + 'static> Executor<C> {
         };
         let listener = listener::bind(config.listen)?;
         let address = listener::local_address(&listener).map_err(kernel_error("read the port"))?;
-        let (blocking_threads, files_thread) =
+        let (blocking_threads, helper_thread) =
             BlockingThreads::start().map_err(kernel_error("start the helper thread"))?;
         let signals = signals.map(Signals::descriptor).transpose();
         let signals = signals.map_err(kernel_error("read signals"))?;
@@ -204,7 +204,7 @@ impl<C: Core + 'static> Executor<C> {
             senders: Vec::new(),
             counters: Vec::new(),
             threads: Vec::new(),
-            files_thread,
+            helper_thread,
             shutdown,
         };
         let mut launches = Vec::new();
@@ -283,13 +283,15 @@ impl<C: Core + 'static> Executor<C> {
         }
         // The helper thread, which makes blocking file system calls for the shards, may never exit: a hung shard keeps
         // its queue open, and a hung disk blocks its calls. So this wait has the deadline too.
-        if !deadline.wait_until(&self.counters, || self.files_thread.is_finished()) {
+        if !deadline.wait_until(&self.counters, || self.helper_thread.is_finished()) {
             return ended;
         }
-        self.files_thread.join().map_err(|_| RuntimeError::Kernel {
-            what: "end the helper thread",
-            source: std::io::Error::other("it panicked"),
-        })?;
+        self.helper_thread
+            .join()
+            .map_err(|_| RuntimeError::Kernel {
+                what: "end the helper thread",
+                source: std::io::Error::other("it panicked"),
+            })?;
         ended
     }
 }

@@ -82,7 +82,7 @@ impl<C: Core + 'static> CoreLoop<C> {
 
     /// Handles messages from the mailbox, up to a limit on their number and on the time. Other threads may keep filling
     /// the mailbox, and must not delay this core's ticks, heartbeats and sends.
-    pub(crate) fn take_messages(&mut self, now_ns: u64) {
+    pub(crate) fn handle_messages(&mut self, now_ns: u64) {
         let mut end_ns = None;
         for _ in 0..MESSAGES_PER_TURN_MAX {
             let Some(message) = self.parts.mailbox.take() else {

@@ -283,7 +283,7 @@ impl Core for ShardCore {
     }
 
     fn has_more(&self) -> bool {
-        self.failure.is_none() && self.shard.has_more()
+        self.failure.is_none() && self.shard.has_pending_work()
     }
 
     fn request_stop(&mut self) {

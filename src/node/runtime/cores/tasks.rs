@@ -7,7 +7,7 @@
 use super::core_loop::{CoreLoop, TaskHooks};
 use crate::runtime::core_trait::Core;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::host::resource_limits::process_limits;
+use crate::runtime::host::resource_limits::raise_limits;
 use crate::runtime::limits::{
     EXECUTOR_IO_MEMORY_BYTES, EXECUTOR_LOCKABLE_BYTES, EXECUTOR_PREEMPT_TIME, EXECUTOR_RING_ENTRIES,
 };
@@ -40,7 +40,7 @@ pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>
 
 /// Creates a glommio executor. Returns `None` if the limit on locked memory is too low, or if the creation fails.
 fn executor(shard_count: usize) -> Option<LocalExecutor> {
-    let allowed = process_limits().locked_memory_bytes;
+    let allowed = raise_limits().locked_memory_bytes;
     if allowed.is_some_and(|it| it < shard_count as u64 * EXECUTOR_LOCKABLE_BYTES) {
         return None;
     }

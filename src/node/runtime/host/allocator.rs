@@ -130,7 +130,7 @@ fn spawn_purge_thread() -> bool {
 }
 
 /// Returns whether mimalloc is the global allocator of this program.
-fn is_in_use() -> bool {
+fn is_mimalloc_in_use() -> bool {
     let sample = Box::new(0_u8);
     // SAFETY: the function accepts any address, and does not dereference it.
     unsafe { allocator::mi_is_in_heap_region((&raw const *sample).cast()) }
@@ -182,7 +182,7 @@ pub fn tune() {
         // SAFETY: the call only sets an option, and no other thread runs yet.
         unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
     }
-    if !is_in_use() {
+    if !is_mimalloc_in_use() {
         return;
     }
     reserve_within_limits();
@@ -198,6 +198,6 @@ pub fn tune() {
 mod tests {
     #[test]
     fn a_program_with_another_allocator_is_left_alone() {
-        assert!(!super::is_in_use());
+        assert!(!super::is_mimalloc_in_use());
     }
 }

@@ -9,7 +9,7 @@
 //!
 //! This module sets the attribute on the node's folders, fills the holes, and unshares the blocks.
 
-use super::devices::{Mount, file_systems, log_folders};
+use super::devices::{Mount, folder_per_file_system, log_folders};
 use margay_engine::storage::manifest::{FILE_NAMES, NODES_FILE_NAMES};
 use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags, statvfs};
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
@@ -38,7 +38,11 @@ pub fn turn_off(folder: &Path) {
 /// Returns `None` on success, or else the reason why writes still need free space.
 pub fn avoid(data: &Path) -> Option<String> {
     let kind_of = |path: &Path| Mount::containing(path).map(|it| it.file_system);
-    let kinds = Vec::from_iter(file_systems(data).iter().filter_map(|it| kind_of(it)));
+    let kinds = Vec::from_iter(
+        folder_per_file_system(data)
+            .iter()
+            .filter_map(|it| kind_of(it)),
+    );
     let always_copies = |kind: &&String| ["zfs", "bcachefs", "nilfs2"].contains(&kind.as_str());
     if let Some(kind) = kinds.iter().find(always_copies) {
         return Some(format!("{kind} always does"));
@@ -106,7 +110,7 @@ fn allocate(path: &Path, mode: FallocateFlags) -> io::Result<()> {
 }
 
 /// The number of extents that one `FIEMAP` call requests.
-const EXTENTS: u32 = 32;
+const EXTENTS_PER_CALL: u32 = 32;
 
 /// `struct fiemap` of Linux.
 #[derive(Default)]
@@ -118,7 +122,7 @@ struct ExtentMap {
     mapped_count: u32,
     extent_count: u32,
     reserved: u32,
-    extents: [Extent; EXTENTS as usize],
+    extents: [Extent; EXTENTS_PER_CALL as usize],
 }
 
 /// `struct fiemap_extent` of Linux.
@@ -143,7 +147,7 @@ fn count_shared_bytes(file: &File) -> u64 {
         let mut map = ExtentMap {
             start,
             length: u64::MAX - start,
-            extent_count: EXTENTS,
+            extent_count: EXTENTS_PER_CALL,
             ..ExtentMap::default()
         };
         // SAFETY: `map` has the kernel's layout, and its array holds `extent_count` extents.
@@ -156,7 +160,7 @@ fn count_shared_bytes(file: &File) -> u64 {
             };
             start = extent.logical + extent.length;
         }
-        if result.is_err() || map.mapped_count < EXTENTS || start <= map.start {
+        if result.is_err() || map.mapped_count < EXTENTS_PER_CALL || start <= map.start {
             return shared_bytes;
         }
     }

@@ -55,7 +55,7 @@ impl Mount {
 
     /// Returns the device number if a file lock covers only this mount, and so may not exclude a process that reaches
     /// the same files through another mount. Returns `None` otherwise.
-    pub(super) fn lock_scope(self) -> Option<String> {
+    pub(super) fn lock_scope_device(self) -> Option<String> {
         // NFS shows its option `nolock` as `local_lock=all`. `nobrl` is an option of SMB.
         let options = ["local_lock=all", "local_lock=flock", "nobrl"];
         let is_confined =
@@ -177,7 +177,7 @@ pub(super) fn log_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Returns one folder on each file system that a node writes to, beginning with the data directory. The folder of a log
 /// can be a mount point, or a link to another drive.
-pub(super) fn file_systems(data: &Path) -> Vec<PathBuf> {
+pub(super) fn folder_per_file_system(data: &Path) -> Vec<PathBuf> {
     let device = |folder: &Path| stat(folder).ok().map(|it| it.st_dev);
     let (mut folders, mut devices) = (vec![data.to_owned()], vec![device(data)]);
     for log in log_folders(data) {

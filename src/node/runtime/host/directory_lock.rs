@@ -69,7 +69,7 @@ impl DirectoryLock {
                 holder,
             });
         }
-        let (marker, file) = (Some(LockMarker::set(directory)?), Arc::new(file));
+        let (marker, file) = (Some(LockMarker::create(directory)?), Arc::new(file));
         HELD_COUNT.fetch_add(1, Ordering::Relaxed);
         let lock = Self { marker, file };
         lock.write_holder_pid().map_err(failed)?;

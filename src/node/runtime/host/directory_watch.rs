@@ -41,7 +41,7 @@ pub struct DirectoryWatch {
 
 impl DirectoryWatch {
     /// Starts a thread that watches the data directory `directory`. The checks begin when the function from
-    /// `start_trigger` is called. If a path is missing, the thread calls `on_missing` once with that path, and ends.
+    /// `begin_callback` is called. If a path is missing, the thread calls `on_missing` once with that path, and ends.
     ///
     /// `lock` is the directory's locked file, and `log_count` is the number of logs (one per shard).
     ///
@@ -73,7 +73,7 @@ impl DirectoryWatch {
 
     /// Returns a function that makes the checks begin, and that any thread may call. Call it when the files of the
     /// directory have been created.
-    pub fn start_trigger(&self) -> impl FnOnce() + Send + use<> {
+    pub fn begin_callback(&self) -> impl FnOnce() + Send + use<> {
         let sender = self.sender.clone();
         move || {
             // Sending fails only if the watching thread has already ended.
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_node_rests_on_is_missed_by_name() {
+    fn each_required_file_is_reported_when_deleted() {
         for name in ["lock", "manifest.a", "manifest.b", "log-0/manifest.b"] {
             let missing = missing_after(|data| fs::remove_file(data.join(name)).unwrap());
             assert_eq!(missing.as_deref(), Some(name));
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_gone_before_the_first_look_is_missed() {
+    fn a_log_deleted_before_the_first_check_is_reported() {
         let (directory, lock) = node();
         let log = directory.path().join("log-0");
         fs::remove_dir_all(&log).unwrap();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_writes_and_removes_itself_is_not_missed() {
+    fn the_nodes_own_changes_are_not_reported() {
         let missing = missing_after(|data| {
             fs::write(data.join("log-0/segment-1"), "").unwrap();
             fs::remove_file(data.join("log-0/segment-1")).unwrap();

@@ -16,7 +16,7 @@
 
 pub(super) mod write_cache;
 
-use super::devices::{Mount, file_systems};
+use super::devices::{Mount, folder_per_file_system};
 use super::directory_lock;
 use super::root::HostRoot;
 use crate::config::DirectIo;
@@ -124,7 +124,7 @@ pub fn probe_each<E>(
     mut probe_one: impl FnMut(&Path) -> Result<DiskFacts, E>,
 ) -> Result<DiskFacts, E> {
     let mut all = Vec::new();
-    for directory in file_systems(data) {
+    for directory in folder_per_file_system(data) {
         let facts = probe_one(&directory)?;
         all.push(DiskFacts { directory, ..facts });
     }

@@ -13,7 +13,7 @@ use rustix::thread::disable_transparent_huge_pages;
 /// allocates much memory.
 ///
 /// If the kernel does not support this, the node still works, but has longer pauses while its memory grows.
-pub fn refuse() {
+pub fn disable() {
     if let Err(error) = disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "huge pages are not refused");
     }
@@ -26,7 +26,7 @@ mod tests {
 
     #[test]
     fn memory_comes_in_pages_of_the_usual_size() {
-        refuse();
+        disable();
         assert_eq!(transparent_huge_pages_are_disabled(), Ok(true));
     }
 }

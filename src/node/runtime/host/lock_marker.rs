@@ -34,7 +34,7 @@ pub(super) struct LockMarker(PathBuf);
 impl LockMarker {
     /// Creates the marker in a directory whose lock this process holds, and deletes markers from earlier boots. Fails
     /// with `LockedElsewhere` if the directory has any other marker.
-    pub(super) fn set(directory: &Path) -> Result<Self, RuntimeError> {
+    pub(super) fn create(directory: &Path) -> Result<Self, RuntimeError> {
         let failed = |source: io::Error| RuntimeError::Lock {
             directory: directory.to_owned(),
             source,
@@ -81,7 +81,7 @@ pub fn is_lock_marker(name: &str) -> bool {
 /// The device number identifies the mount. The kernel reuses the number for another mount only when no process has a
 /// file of the first mount open.
 fn own_name(directory: &Path) -> String {
-    let Some(device) = Mount::containing(directory).and_then(Mount::lock_scope) else {
+    let Some(device) = Mount::containing(directory).and_then(Mount::lock_scope_device) else {
         return LOCAL.to_owned();
     };
     let [machine, boot] = ["/etc/machine-id", "/proc/sys/kernel/random/boot_id"].map(|path| {
@@ -135,10 +135,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (path, other) = (directory.path(), directory.path().join("lock...0-50"));
         File::create(path.join(own_name(path))).unwrap();
-        drop(LockMarker::set(path).unwrap());
+        drop(LockMarker::create(path).unwrap());
         File::create(&other).unwrap();
         assert_eq!(
-            LockMarker::set(path).unwrap_err().code().exit().number(),
+            LockMarker::create(path).unwrap_err().code().exit().number(),
             20
         );
         fs::remove_file(other).unwrap();

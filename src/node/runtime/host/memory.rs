@@ -53,7 +53,7 @@ static HOLE_BYTES: AtomicU64 = AtomicU64::new(0);
 static RESERVED_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// Changes one shard's share of the memory reserve from `before_bytes` to `bytes`. Returns the total for all shards.
-pub(crate) fn reserve(before_bytes: u64, bytes: u64) -> u64 {
+pub(crate) fn change_reserve(before_bytes: u64, bytes: u64) -> u64 {
     let change = bytes.wrapping_sub(before_bytes);
     RESERVED_BYTES
         .fetch_add(change, Relaxed)

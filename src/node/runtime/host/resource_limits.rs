@@ -19,7 +19,7 @@ pub struct ProcessLimits {
 
 /// Raises the soft limits on open files and locked memory to the hard limits, and returns the limits that then apply.
 #[must_use]
-pub fn process_limits() -> ProcessLimits {
+pub fn raise_limits() -> ProcessLimits {
     for resource in [Resource::Nofile, Resource::Memlock] {
         let maximum = getrlimit(resource).maximum;
         let current = maximum;

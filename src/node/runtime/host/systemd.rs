@@ -34,7 +34,7 @@ const SEND_TIMEOUT: Duration = Duration::from_millis(500);
 const PINGS_PER_TIMEOUT: u32 = 4;
 
 /// Returns whether a service manager expects notifications from this process, that is, whether `NOTIFY_SOCKET` is set.
-pub fn is_listening() -> bool {
+pub fn expects_notifications() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
@@ -52,7 +52,7 @@ pub fn has_journal() -> bool {
 /// or its parent, which may be a start script. Before version 248, systemd does not set that variable. So
 /// `INVOCATION_ID` counts too, if the parent process is systemd.
 #[must_use]
-pub fn runs_this_process() -> bool {
+pub fn is_service() -> bool {
     let (own, parent) = (std::process::id(), std::os::unix::process::parent_id());
     let started: Option<u32> = std::env::var("SYSTEMD_EXEC_PID")
         .ok()
@@ -61,7 +61,7 @@ pub fn runs_this_process() -> bool {
         let name = std::fs::read_to_string(format!("/proc/{parent}/comm"));
         name.is_ok_and(|it| it.trim() == "systemd")
     };
-    is_listening()
+    expects_notifications()
         || has_journal()
         || started.is_some_and(|it| it == own || it == parent)
         || (std::env::var_os("INVOCATION_ID").is_some() && is_child_of_systemd())
@@ -119,13 +119,13 @@ impl Notifier {
     /// Starts the reporting thread, which observes the shards through their event loop counters. Returns `None` if no
     /// service manager listens, or if the thread cannot be created.
     pub fn start(shards: Vec<Arc<LoopCounters>>) -> Option<Self> {
-        if !is_listening() {
+        if !expects_notifications() {
             return None;
         }
         let (end, ended) = channel();
         let thread = thread::Builder::new().name("notify".to_owned());
         let thread = thread
-            .spawn(move || report(&shards, &ended))
+            .spawn(move || run_notifier(&shards, &ended))
             .inspect_err(|error| {
                 tracing::error!(code = %Code::ManagerNotNotified, %error, "cannot start a thread");
             });
@@ -142,7 +142,7 @@ impl Drop for Notifier {
     }
 }
 
-fn report(shards: &[Arc<LoopCounters>], ended: &Receiver<()>) {
+fn run_notifier(shards: &[Arc<LoopCounters>], ended: &Receiver<()>) {
     let period = sd_notify::watchdog_enabled().map(|time| time / PINGS_PER_TIMEOUT);
     let mut progress = Progress::new(shards, period);
     let pause = period.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL);

@@ -27,7 +27,7 @@ struct Page([u8; Page::SIZE]);
 impl Page {
     const SIZE: usize = 64 << 10;
 
-    fn pages(bytes: usize) -> Box<[Self]> {
+    fn allocate(bytes: usize) -> Box<[Self]> {
         vec![Self([0; Self::SIZE]); bytes.div_ceil(Self::SIZE)].into_boxed_slice()
     }
 }
@@ -81,8 +81,8 @@ impl ReceiveBuffers {
         sizes.check();
         let count = usize::from(sizes.count);
         let mut buffers = Self {
-            entries: Page::pages(count * size_of::<BufRingEntry>()),
-            memory: Page::pages(count * sizes.buffer_bytes as usize),
+            entries: Page::allocate(count * size_of::<BufRingEntry>()),
+            memory: Page::allocate(count * sizes.buffer_bytes as usize),
             sizes,
             tail: 0,
         };

@@ -131,7 +131,7 @@ impl Epoll {
         }
         let waits = match prepare(operation) {
             Ok(FirstTry::Now) if self.attempt(key, operation) => return,
-            Ok(FirstTry::Now | FirstTry::WhenReady) => self.wait_for(key, operation),
+            Ok(FirstTry::Now | FirstTry::WhenReady) => self.add_waiter(key, operation),
             Err(error) => Err(error),
         };
         if let Err(error) = waits {
@@ -221,14 +221,14 @@ impl Epoll {
     }
 
     /// Adds the operation to the waiters of its descriptor. Does not block.
-    fn wait_for(&mut self, key: Key, operation: &Operation) -> Result<(), Errno> {
+    fn add_waiter(&mut self, key: Key, operation: &Operation) -> Result<(), Errno> {
         let (descriptor, wanted) = awaited_event(operation).expect("it waits for a descriptor");
         let number = fd_number(descriptor);
         let before = self
             .waiters
             .get(&number)
             .map_or(EventFlags::empty(), |it| interest(it));
-        register(&self.epoll, descriptor, before, before | wanted)?;
+        update_interest(&self.epoll, descriptor, before, before | wanted)?;
         self.waiters.entry(number).or_default().push((key, wanted));
         Ok(())
     }
@@ -246,7 +246,7 @@ impl Epoll {
         };
         let before = interest(waiters);
         waiters.swap_remove(at);
-        register(&self.epoll, descriptor, before, interest(waiters))
+        update_interest(&self.epoll, descriptor, before, interest(waiters))
             .expect("the descriptor is open and registered, and less interest takes no memory");
         if waiters.is_empty() {
             self.waiters.remove(&fd_number(descriptor));
@@ -316,7 +316,7 @@ fn interest(waiters: &[(Key, EventFlags)]) -> EventFlags {
 }
 
 /// Changes the events for which `descriptor` is registered from `before` to `after`.
-fn register(
+fn update_interest(
     epoll: &OwnedFd,
     descriptor: &OwnedFd,
     before: EventFlags,

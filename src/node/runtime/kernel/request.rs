@@ -22,7 +22,7 @@ pub(super) struct StartedOperation {
     pub(super) operation: Operation,
     pub(super) scratch: Option<Box<Scratch>>,
     /// The number of times that the operation was resubmitted after `EAGAIN` or `EINTR`.
-    pub(super) tries_failed: u8,
+    pub(super) retries: u8,
 }
 
 impl StartedOperation {
@@ -31,7 +31,7 @@ impl StartedOperation {
             purpose,
             operation,
             scratch: None,
-            tries_failed: 0,
+            retries: 0,
         }
     }
 }

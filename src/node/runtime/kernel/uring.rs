@@ -28,7 +28,7 @@ const WAKE_USER_DATA: u64 = 0;
 
 /// The maximum number of times that a file operation is retried after `EAGAIN` or `EINTR`. Some kernels return `EAGAIN`
 /// for valid reads and writes when a queue is full or memory is short.
-const TRIES_MAX: u8 = 100;
+const RETRIES_MAX: u8 = 100;
 
 /// The io_uring driver of one shard.
 pub(super) struct Uring {
@@ -37,7 +37,7 @@ pub(super) struct Uring {
     unsent: VecDeque<squeue::Entry>,
     pub(super) buffers: ReceiveBuffers,
     /// The number of file operations in flight.
-    on_disk_count: usize,
+    file_operations: usize,
     /// The eventfd that worker threads signal when they have finished a file operation. `None` without such threads.
     wake_fd: Option<OwnedFd>,
 }
@@ -85,7 +85,7 @@ impl Uring {
             wake_fd: None,
             unsent: VecDeque::new(),
             buffers,
-            on_disk_count: 0,
+            file_operations: 0,
         })
     }
 
@@ -111,7 +111,7 @@ impl Uring {
     /// may move or leak the operation.
     pub(super) unsafe fn submit(&mut self, key: Key, started: &mut StartedOperation) {
         started.scratch = scratch_of(&started.operation).map(Box::new);
-        self.on_disk_count += usize::from(started.operation.is_on_file());
+        self.file_operations += usize::from(started.operation.is_on_file());
         self.push(key, started, squeue::Flags::empty());
     }
 
@@ -129,10 +129,10 @@ impl Uring {
         if !matches!(-result, libc::EAGAIN | libc::EINTR) {
             return false;
         }
-        if !started.operation.is_retryable() || started.tries_failed == TRIES_MAX {
+        if !started.operation.is_retryable() || started.retries == RETRIES_MAX {
             return false;
         }
-        started.tries_failed += 1;
+        started.retries += 1;
         // `ASYNC` runs the retry on a kernel worker thread. Unlike the first attempt, a worker may block until the
         // missing resource is available.
         self.push(key, started, squeue::Flags::ASYNC);
@@ -198,7 +198,7 @@ impl Uring {
             if self.try_again(key, started, entry.result()) {
                 continue;
             }
-            self.on_disk_count -= usize::from(started.operation.is_on_file());
+            self.file_operations -= usize::from(started.operation.is_on_file());
             let buffer = cqueue::buffer_select(entry.flags());
             let (result, output) = match u32::try_from(entry.result()) {
                 Ok(number) => (Ok(number), self.output_of(started, number, buffer)),
@@ -274,7 +274,7 @@ impl Uring {
     /// Without that flag, the kernel accounts the time spent waiting in the ring as iowait, and an idle node looks as
     /// if its disk hung. The flag is available since Linux 6.15.
     fn enter_flags(&self) -> EnterFlags {
-        if self.on_disk_count == 0 && self.kernel.params().is_feature_no_iowait() {
+        if self.file_operations == 0 && self.kernel.params().is_feature_no_iowait() {
             EnterFlags::GETEVENTS | EnterFlags::NO_IOWAIT
         } else {
             EnterFlags::GETEVENTS
@@ -337,7 +337,7 @@ mod tests {
         let Some((mut ring, mut all)) = ring_with(Operation::Size { file: null() }) else {
             return;
         };
-        for _ in 0..TRIES_MAX {
+        for _ in 0..RETRIES_MAX {
             assert!(fail_for_now(&mut ring, &mut all));
         }
         assert!(!fail_for_now(&mut ring, &mut all), "no more tries");

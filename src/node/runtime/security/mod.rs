@@ -58,7 +58,7 @@ impl Security {
 
     /// Returns whether `certificate` belongs to a node of this cluster, which means that it names the same cluster as
     /// this node's certificate. The caller must have verified its signature.
-    pub(crate) fn is_of_node(&self, certificate: &Certificate) -> bool {
+    pub(crate) fn is_cluster_node(&self, certificate: &Certificate) -> bool {
         certificate.cluster() == self.store.current().certificate().cluster()
     }
 
@@ -69,8 +69,8 @@ impl Security {
     pub(crate) fn principal(&self, certificate: &Certificate) -> Principal {
         let name = certificate.name().unwrap_or_default().to_owned();
         let mut principal = Principal::new(name, PrincipalId::new(certificate.name_hash()));
-        principal.is_unlimited =
-            self.administrators.contains(&principal.name) || self.is_of_node(certificate);
+        principal.skips_role_checks =
+            self.administrators.contains(&principal.name) || self.is_cluster_node(certificate);
         principal
     }
 

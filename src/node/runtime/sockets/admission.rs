@@ -32,9 +32,7 @@ impl Network {
             return true;
         }
         let is_soon_free = taken < self.sockets_max();
-        let victim = is_soon_free
-            .then(|| self.oldest_silent_connection())
-            .flatten();
+        let victim = is_soon_free.then(|| self.connection_to_evict()).flatten();
         let (text, is_made) = match victim {
             Some(key) => (
                 format!("closed {}, which was silent", self.remote_label(key)),
@@ -74,7 +72,7 @@ impl Network {
 
     /// Returns the connection to evict. The candidates are accepted connections without a hello and closing
     /// connections, and the one with the earliest deadline is chosen.
-    fn oldest_silent_connection(&self) -> Option<Key> {
+    fn connection_to_evict(&self) -> Option<Key> {
         let is_silent = |key: &Key| {
             let phase = self.connections.find(*key).map(|found| &found.phase);
             matches!(

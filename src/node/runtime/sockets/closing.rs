@@ -29,7 +29,7 @@ impl Network {
         }
         connection.half_close_deadline_ns = Some(context.now_ns + nanoseconds(HALF_CLOSE_TIMEOUT));
         self.notify_closed(key, context);
-        self.outgoing.borrow_mut().close_after(key);
+        self.outgoing.borrow_mut().close_when_sent(key);
         self.add_deadline(key, context.now_ns);
     }
 
@@ -42,7 +42,7 @@ impl Network {
             if let Some(connection) = self.connections.find_mut(key) {
                 connection.phase = Phase::Closing;
             }
-            self.outgoing.borrow_mut().close_after(key);
+            self.outgoing.borrow_mut().close_when_sent(key);
         }
     }
 

@@ -78,7 +78,7 @@ impl PartialHello {
 
     /// Moves the missing bytes of the hello from the front of `bytes` into this buffer. Returns the hello once it is
     /// complete.
-    pub(crate) fn take(&mut self, bytes: &mut &[u8]) -> Option<[u8; HELLO_BYTES]> {
+    pub(crate) fn fill_from(&mut self, bytes: &mut &[u8]) -> Option<[u8; HELLO_BYTES]> {
         let missing = HELLO_BYTES - self.count;
         let (taken, remainder) = bytes.split_at(missing.min(bytes.len()));
         self.bytes[self.count..self.count + taken.len()].copy_from_slice(taken);
@@ -121,7 +121,7 @@ pub(crate) struct Connection {
     /// is a node of this cluster, but no peer connection was established.
     pub(crate) accepts_introduction: bool,
     /// Whether the other side's hello shows that it supports frames with checksums.
-    pub(crate) knows_checksums: bool,
+    pub(crate) supports_checksums: bool,
     pub(crate) tls: Option<Box<TlsConnection>>,
     /// A guard that counts this connection in the node's statistics of unencrypted connections. It is set when the
     /// connection is established without TLS although the node has TLS.
@@ -145,7 +145,7 @@ impl Connection {
             is_sending: false,
             half_close_deadline_ns: None,
             accepts_introduction: false,
-            knows_checksums: false,
+            supports_checksums: false,
             tls: None,
             plaintext_guard: None,
         }
@@ -166,8 +166,8 @@ mod tests {
         let mut greeting = PartialHello::new(None);
         let bytes: Vec<u8> = (0..100).collect();
         let (mut first, mut second) = bytes.split_at(95);
-        assert_eq!(greeting.take(&mut first), None);
-        let hello = greeting.take(&mut second).unwrap();
+        assert_eq!(greeting.fill_from(&mut first), None);
+        let hello = greeting.fill_from(&mut second).unwrap();
         assert_eq!(hello[..], bytes[..HELLO_BYTES]);
         assert_eq!(second, &bytes[HELLO_BYTES..]);
     }

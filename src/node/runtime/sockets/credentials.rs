@@ -25,13 +25,13 @@ impl Network {
 
     /// Checks that the connection's credentials allow a hello of this kind. Fails if TLS is required and the connection
     /// has no certificate, or if a peer has a certificate that is not a node certificate of this cluster.
-    pub(crate) fn check_kind(&self, key: Key, kind: HelloKind) -> Result<(), AnyCode> {
+    pub(crate) fn check_credentials(&self, key: Key, kind: HelloKind) -> Result<(), AnyCode> {
         let Some(security) = self.security() else {
             return Ok(());
         };
         match self.certificate(key) {
             None if security.mode == SecurityMode::Required => Err(AnyCode::TlsRequired),
-            Some(it) if kind == HelloKind::Peer && !security.is_of_node(it) => {
+            Some(it) if kind == HelloKind::Peer && !security.is_cluster_node(it) => {
                 Err(AnyCode::NotANode)
             }
             Some(_) | None => Ok(()),

@@ -132,7 +132,7 @@ impl Network {
         self.links.on_dialing(peer, key, address);
         let connection = self.connections.find_mut(key).expect("opened above");
         connection.is_sending = true;
-        connection.tls = self.tls_context.as_mut().and_then(|it| it.for_dial(peer));
+        connection.tls = self.tls_context.as_mut().and_then(|it| it.begin_dial(peer));
         let socket = Rc::clone(&connection.socket);
         ring.start(
             Purpose::Connect(key),
@@ -164,7 +164,7 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         match (
-            self.check_kind(key, HelloKind::Peer),
+            self.check_credentials(key, HelloKind::Peer),
             self.links.address_of(peer),
         ) {
             (Ok(()), Some(wanted)) => {

@@ -48,7 +48,7 @@ impl Network {
                 self.on_hello_of_dialed_peer(key, peer, &hello, counts, refusal, context);
             }
             (Err(WireError::OtherVersion { .. }), None)
-                if let Err(code) = self.check_kind(key, HelloKind::Client) =>
+                if let Err(code) = self.check_credentials(key, HelloKind::Client) =>
             {
                 self.refuse_anonymously(key, (HelloKind::Client, code), context);
             }
@@ -80,7 +80,7 @@ impl Network {
     }
 
     /// Handles the answering hello of a peer that this shard has dialed. Refusals because of TLS, a moved node or a
-    /// duplicate process are handled here. All other answers go to `on_hello_answer`.
+    /// duplicate process are handled here. All other answers go to `establish_or_close`.
     fn on_hello_of_dialed_peer<C: Core>(
         &mut self,
         key: Key,
@@ -127,7 +127,7 @@ impl Network {
                 }
                 self.close(key, context);
             }
-            Some(_) | None => self.on_hello_answer(key, peer, hello, counts, context),
+            Some(_) | None => self.establish_or_close(key, peer, hello, counts, context),
         }
     }
 
@@ -140,7 +140,7 @@ impl Network {
         counts: Counts,
         context: &mut CoreContext<'_, C>,
     ) {
-        if let Err(code) = self.check_kind(key, hello.kind) {
+        if let Err(code) = self.check_credentials(key, hello.kind) {
             return self.refuse_anonymously(key, (hello.kind, code), context);
         }
         let me = context.core.identity();
@@ -257,15 +257,15 @@ impl Network {
 
     fn note_checksums(&mut self, key: Key, hello: &Hello) {
         if let Some(connection) = self.connections.find_mut(key) {
-            connection.knows_checksums = Checksums::are_known_by(hello);
+            connection.supports_checksums = Checksums::are_known_by(hello);
         }
     }
 
     /// Enables checksums on outgoing frames after the hellos, if the other side supports them. A TLS connection needs
     /// none, because TLS has its own integrity check.
-    fn begin_frames(&self, key: Key) {
+    fn enable_checksums(&self, key: Key) {
         let connection = self.connections.find(key);
-        if connection.is_some_and(|it| it.knows_checksums && it.tls.is_none()) {
+        if connection.is_some_and(|it| it.supports_checksums && it.tls.is_none()) {
             self.outgoing.borrow_mut().begin_checksums(key);
         }
     }
@@ -279,7 +279,7 @@ impl Network {
         let id = self.connection_id(key);
         self.clients += 1;
         self.set_phase(key, Phase::Client);
-        self.begin_frames(key);
+        self.enable_checksums(key);
         self.count_if_plaintext(key, hello.kind);
         context.core.on_client_open(id, hello);
         context.core.on_client_origin(id, self.remote_label(key));
@@ -311,7 +311,7 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         self.notify_closed(key, context);
-        self.begin_frames(key);
+        self.enable_checksums(key);
         if let Some(connection) = self.connections.find_mut(key) {
             connection.accepts_introduction = true;
         }
@@ -320,7 +320,7 @@ impl Network {
         if !table.is_empty() {
             outgoing.append(key, &table);
         }
-        outgoing.close_after(key);
+        outgoing.close_when_sent(key);
     }
 
     /// Sends `answer`, which refuses the connection, and closes the connection once the answer has been sent.
@@ -328,12 +328,12 @@ impl Network {
         self.set_phase(key, Phase::Closing);
         let mut outgoing = self.outgoing.borrow_mut();
         outgoing.append(key, answer);
-        outgoing.close_after(key);
+        outgoing.close_when_sent(key);
     }
 
     /// Validates the answering hello of a peer that this shard has dialed, and either establishes or closes the
     /// connection.
-    fn on_hello_answer<C: Core>(
+    fn establish_or_close<C: Core>(
         &mut self,
         key: Key,
         peer: PeerId,
@@ -382,7 +382,7 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         self.set_phase(key, Phase::Peer(peer));
-        self.begin_frames(key);
+        self.enable_checksums(key);
         self.count_if_plaintext(key, HelloKind::Peer);
         if let Some(address) = self.links.logged_outage_address(peer) {
             tracing::info!("peer reached again: {address}");

@@ -264,7 +264,7 @@ impl SendQueues {
     }
 
     /// Requests that a connection be closed once its queued bytes have been sent.
-    pub(crate) fn close_after(&mut self, key: Key) {
+    pub(crate) fn close_when_sent(&mut self, key: Key) {
         if let Some(queue) = self.queues.find_mut(key) {
             queue.wants_close = true;
             mark_dirty(&mut self.dirty, queue, key);
@@ -476,7 +476,7 @@ impl Outbox for RingOutbox {
     fn close(&mut self, connection: ConnectionId) {
         self.outgoing
             .borrow_mut()
-            .close_after(Key::from_number(connection.number));
+            .close_when_sent(Key::from_number(connection.number));
     }
 
     fn set_peers(&mut self, peers: &[PeerAddress]) {

@@ -125,7 +125,11 @@ impl PeerLinks {
 
     /// Replaces the list of peers. Returns the connections to peers that are no longer listed, or whose address or data
     /// directory has changed.
-    pub(crate) fn set(&mut self, wanted: Vec<PeerAddress>, now_ns: u64) -> Vec<StaleConnection> {
+    pub(crate) fn set_peers(
+        &mut self,
+        wanted: Vec<PeerAddress>,
+        now_ns: u64,
+    ) -> Vec<StaleConnection> {
         let mut before = std::mem::take(&mut self.links);
         for wanted in wanted {
             let link = match before.remove(&wanted.peer) {
@@ -404,7 +408,7 @@ mod tests {
 
     fn links(nodes: &[u16]) -> PeerLinks {
         let mut links = PeerLinks::new(7);
-        links.set(nodes.iter().map(|node| address(*node)).collect(), 0);
+        links.set_peers(nodes.iter().map(|node| address(*node)).collect(), 0);
         links
     }
 
@@ -543,7 +547,7 @@ mod tests {
         let mut links = links(&[1, 2]);
         let key = Slots::new().insert(());
         links.on_up(address(1).peer, key);
-        assert_eq!(links.set(vec![address(2)], 0), [StaleConnection(key)]);
+        assert_eq!(links.set_peers(vec![address(2)], 0), [StaleConnection(key)]);
         assert!(links.address_of(address(1).peer).is_none());
     }
 }

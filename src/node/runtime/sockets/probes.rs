@@ -108,7 +108,7 @@ impl Probes {
     }
 
     /// Stores the shard's current `locations`, and returns all addresses to dial: the real peers and the probes.
-    pub(super) fn links(
+    pub(super) fn refresh(
         &mut self,
         locations: NodeLocations,
         shard: ShardId,

@@ -20,8 +20,8 @@ impl Network {
             .iter()
             .filter_map(|it| self.links.connection(*it));
         let moved_away: Vec<Key> = moved_away.collect();
-        let wanted = self.probes.links(locations, self.shard, context.now_ns);
-        let dropped = self.links.set(wanted, context.now_ns);
+        let wanted = self.probes.refresh(locations, self.shard, context.now_ns);
+        let dropped = self.links.set_peers(wanted, context.now_ns);
         for key in dropped.into_iter().map(|it| it.0).chain(moved_away) {
             self.close(key, context);
         }

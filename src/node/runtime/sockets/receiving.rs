@@ -64,7 +64,7 @@ impl Network {
     ) {
         if let Some(connection) = self.connections.find_mut(key)
             && let Phase::AwaitingHello(greeting) = &mut connection.phase
-            && let Some(hello) = greeting.take(&mut bytes)
+            && let Some(hello) = greeting.fill_from(&mut bytes)
         {
             let dialed = greeting.dialed;
             self.on_hello(key, dialed, &hello, context);
@@ -157,7 +157,7 @@ impl Network {
         self.notify_closed(key, context);
         let mut outgoing = self.outgoing.borrow_mut();
         outgoing.append(key, &refusal);
-        outgoing.close_after(key);
+        outgoing.close_when_sent(key);
     }
 
     pub(crate) fn set_phase(&mut self, key: Key, phase: Phase) {

@@ -90,7 +90,7 @@ impl TlsContext {
 
     /// Returns the initial TLS state for an attempt to dial `peer`. Returns `None` if the peer is in `plaintext_peers`,
     /// which applies to this one attempt only.
-    pub(crate) fn for_dial(&mut self, peer: PeerId) -> Option<Box<TlsConnection>> {
+    pub(crate) fn begin_dial(&mut self, peer: PeerId) -> Option<Box<TlsConnection>> {
         (!self.plaintext_peers.remove(&peer)).then(Box::default)
     }
 

@@ -45,7 +45,7 @@ impl Network {
     }
 
     /// Returns the peer that this node has dialed on the connection, as long as the peer's hello is awaited.
-    fn dialed(&self, key: Key) -> Option<PeerId> {
+    fn dialed_peer(&self, key: Key) -> Option<PeerId> {
         let Phase::AwaitingHello(PartialHello { dialed, .. }) = self.connections.find(key)?.phase
         else {
             return None;
@@ -152,7 +152,7 @@ impl Network {
     /// just ended, which is how a node of an older version reacts to TLS.
     pub(crate) fn try_fall_back(&mut self, key: Key, has_declined_tls: bool) -> bool {
         let is_silent = self.tls(key).is_some_and(|it| it.handshake_bytes == 0);
-        let peer = self.dialed(key).filter(|_| is_silent);
+        let peer = self.dialed_peer(key).filter(|_| is_silent);
         let tls_context = self.tls_context.as_mut();
         let tls_context = tls_context.filter(|it| it.security.mode == SecurityMode::Mixed);
         let Some((tls_context, peer)) = tls_context.zip(peer) else {
@@ -189,7 +189,7 @@ impl Network {
     /// Sends the waiting handshake bytes to the handshake thread, unless that thread still has a step of this
     /// connection.
     fn submit_handshake_step(&mut self, key: Key, now_ns: u64) {
-        let (remote, is_dialed) = (self.remote_label(key), self.dialed(key).is_some());
+        let (remote, is_dialed) = (self.remote_label(key), self.dialed_peer(key).is_some());
         let until_ns = now_ns + self.limits.handshake_timeout_ns;
         let Some(tls) = self.tls(key).filter(|it| !it.waiting.is_empty()) else {
             return;
@@ -230,7 +230,7 @@ impl Network {
                 if is_awaited {
                     self.append_sealed(key, &result.records);
                     self.notify_closed(key, context);
-                    self.outgoing.borrow_mut().close_after(key);
+                    self.outgoing.borrow_mut().close_when_sent(key);
                 }
                 return;
             }
@@ -249,7 +249,7 @@ impl Network {
         let Some(waiting) = waiting else {
             return self.submit_handshake_step(key, context.now_ns);
         };
-        if let Some(peer) = self.dialed(key) {
+        if let Some(peer) = self.dialed_peer(key) {
             self.send_hello(key, peer, context);
         }
         self.on_plaintext(key, &result.plaintext, context);

@@ -19,7 +19,7 @@ pub(super) const REMEDY: &str = "give the YAML of etcd's --config-file, or a fil
     lines like ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379; write a flag such as --cert-file=X as ETCD_CERT_FILE=X";
 
 /// The prefixes of the names of etcd's settings, separated by spaces. They serve to recognise a file as etcd's.
-const KEY_BEGINNINGS: &str = "advertise-client- auth-token auto-compaction- auto-tls backend-b bcrypt-cost cert-file \
+const KEY_PREFIXES: &str = "advertise-client- auth-token auto-compaction- auto-tls backend-b bcrypt-cost cert-file \
     cipher-suites client-c config-file cors data-dir discovery election-timeout enable-grpc- enable-pprof enable-v2 \
     experimental- feature-gates force-new-cluster grpc-keepalive- heartbeat-interval host-whitelist initial- key-file \
     listen-client- listen-metrics- listen-peer- log-outputs max-concurrent-streams max-request-bytes max-snapshots \
@@ -54,7 +54,7 @@ pub(super) fn ignored_variable_note(name: &str) -> (Severity, String) {
     let key = name.to_lowercase().replace('_', "-");
     let key = key.strip_prefix("etcd-").unwrap_or(&key);
     let text = format!("{name} is ignored, because etcd reads only ETCD_* in capitals");
-    if !has_key_beginning(key) {
+    if !has_key_prefix(key) {
         return (Severity::Remark, text);
     }
     let proper = key.to_uppercase().replace('-', "_");
@@ -64,8 +64,8 @@ pub(super) fn ignored_variable_note(name: &str) -> (Severity, String) {
     )
 }
 
-fn has_key_beginning(key: &str) -> bool {
-    KEY_BEGINNINGS.split(' ').any(|it| key.starts_with(it))
+fn has_key_prefix(key: &str) -> bool {
+    KEY_PREFIXES.split(' ').any(|it| key.starts_with(it))
 }
 
 /// Parses a file of variables or of YAML into the settings of etcd.
@@ -97,7 +97,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
     // The YAML of many other programs also has a key `name`. In YAML, that key therefore identifies etcd only if there
     // is no other key.
     let is_of_etcd = |key: &String| {
-        (key == "name" && (has_variables || flags.len() == 1)) || has_key_beginning(key)
+        (key == "name" && (has_variables || flags.len() == 1)) || has_key_prefix(key)
     };
     match flags.keys().any(is_of_etcd) {
         true => Ok(settings),

@@ -10,7 +10,7 @@ use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 
 /// The settings of etcd that the door accepts as options of the same name.
-const SAME: [&str; 6] = [
+const SAME_NAME_OPTIONS: [&str; 6] = [
     "quota-backend-bytes",
     "max-request-bytes",
     "max-txn-ops",
@@ -173,7 +173,8 @@ impl Translation {
         it.take_cluster()?;
         let has_tls = it.take_addresses()?;
         it.take_tls(has_tls)?;
-        SAME.iter()
+        SAME_NAME_OPTIONS
+            .iter()
             .try_for_each(|name| it.pass_on(name).map(drop))?;
         for prefix in ["experimental-", ""] {
             if let Some(time) = it.take(&format!("{prefix}watch-progress-notify-interval"))? {
@@ -276,12 +277,12 @@ impl Translation {
         }
         let urls = self.take_urls("listen-client-urls")?;
         let has_tls = urls.iter().any(Url::has_tls);
-        self.listen = self.addresses("listen-client-urls", urls, has_tls);
+        self.listen = self.usable_addresses("listen-client-urls", urls, has_tls);
         if self.listen.is_empty() {
             return Err("listen-client-urls has no IP address".to_owned());
         }
         let urls = self.take_urls("listen-metrics-urls")?;
-        let for_metrics = self.addresses("listen-metrics-urls", urls, false);
+        let for_metrics = self.usable_addresses("listen-metrics-urls", urls, false);
         self.options.extend(
             for_metrics
                 .iter()
@@ -298,7 +299,7 @@ impl Translation {
 
     /// Returns the socket addresses of the URLs that match `has_tls` and have an IP address, and adds a note for each
     /// other URL. A listener of the door uses TLS either at all of its addresses or at none.
-    fn addresses(&mut self, name: &str, urls: Vec<Url>, has_tls: bool) -> Vec<SocketAddr> {
+    fn usable_addresses(&mut self, name: &str, urls: Vec<Url>, has_tls: bool) -> Vec<SocketAddr> {
         let mut addresses: Vec<SocketAddr> = Vec::new();
         for url in urls {
             match url.address().filter(|_| url.has_tls() == has_tls) {

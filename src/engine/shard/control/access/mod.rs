@@ -82,7 +82,7 @@ impl Access {
         let door = context
             .origins
             .get(to.connection)
-            .and_then(|it| it.limited());
+            .and_then(|it| it.principal_to_check());
         let is_visible = |grant: &&Grant| {
             door.is_none_or(|door| table.of(&door.name).any(|own| own.overlaps(grant)))
         };
@@ -112,7 +112,11 @@ impl Access {
 
     /// Adopts newer grants from the replica of group 0, and sends them to the other shards. Does nothing if this shard
     /// has no such replica.
-    pub(crate) fn learn<S: Environment>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
+    pub(crate) fn refresh_grants<S: Environment>(
+        &mut self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+    ) {
         let Some(system) = groups.get(&GroupId::SYSTEM) else {
             return;
         };
@@ -130,7 +134,7 @@ impl Access {
         {
             let table = Arc::new(table);
             context.notify_siblings(|| SiblingPayload::Access(Arc::clone(&table)));
-            self.follow(context, table);
+            self.enforce(context, table);
         }
     }
 
@@ -139,7 +143,7 @@ impl Access {
     ///
     /// Checking future requests would not be enough: sessions receive events without a request, and the opening of a
     /// session may already be in flight. The clients reconnect, and then have only their remaining roles.
-    pub(crate) fn follow<S: Environment>(
+    pub(crate) fn enforce<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         table: Arc<AccessTable>,
@@ -175,7 +179,7 @@ impl Access {
         let Some(origin) = context.origins.get(connection) else {
             return Ok(());
         };
-        let Some(principal) = origin.limited() else {
+        let Some(principal) = origin.principal_to_check() else {
             return Ok(());
         };
         let need = required_role::required_role(groups, context, connection, request)?;
@@ -191,7 +195,7 @@ impl Access {
             // audit in a flood of others.
             let must_wait = matches!(need, RequiredRole::In(_, Role::Admin))
                 && journal::has_many_commands(context)
-                && !RequiredRole::Cluster.is_met(table, &principal.name);
+                && !RequiredRole::ClusterAdmin.is_met(table, &principal.name);
             return if must_wait { Err(NOT_READY) } else { Ok(()) };
         }
         let text = format!("{} at {} needs {need}", principal.name, origin.address);
@@ -202,7 +206,7 @@ impl Access {
 
 /// Proposes an administrator's request to grant or revoke a role to group 0. The request is answered when the entry is
 /// applied.
-pub(crate) fn change<S: Environment>(
+pub(crate) fn propose_change<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     change: &AccessChange,

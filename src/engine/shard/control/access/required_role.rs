@@ -25,7 +25,7 @@ pub(super) enum RequiredRole<'a> {
     /// The role `backup` or `admin` in all keyspaces.
     Backup,
     /// The role `admin` in all keyspaces.
-    Cluster,
+    ClusterAdmin,
 }
 
 impl RequiredRole<'_> {
@@ -38,7 +38,7 @@ impl RequiredRole<'_> {
             Self::Backup => grants.any(|it| {
                 matches!(it.role, Role::Backup | Role::Admin) && it.keyspaces == ALL_KEYSPACES
             }),
-            Self::Cluster => {
+            Self::ClusterAdmin => {
                 grants.any(|it| it.role == Role::Admin && it.keyspaces == ALL_KEYSPACES)
             }
         }
@@ -52,7 +52,7 @@ impl fmt::Display for RequiredRole<'_> {
             Self::SomeRole => formatter.write_str("some role, and has none"),
             Self::In(keyspace, role) => write!(formatter, "the role {role} on {keyspace}"),
             Self::Backup => write!(formatter, "the role backup on {ALL_KEYSPACES}"),
-            Self::Cluster => write!(formatter, "the role admin on {ALL_KEYSPACES}"),
+            Self::ClusterAdmin => write!(formatter, "the role admin on {ALL_KEYSPACES}"),
         }
     }
 }
@@ -174,6 +174,6 @@ fn role_for_operator<'a, S: Environment>(
             let absent = || context.inventory.refusal_of(group);
             admin(keyspace_of(groups, group).ok_or_else(absent)?)
         }
-        _ => RequiredRole::Cluster,
+        _ => RequiredRole::ClusterAdmin,
     })
 }

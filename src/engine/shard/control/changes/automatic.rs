@@ -112,7 +112,7 @@ pub(super) fn plan_all(
             )
             && let Some(wanted) = undone(placement)
         {
-            layout.shift(group, before, &wanted.members);
+            layout.shift_members(group, before, &wanted.members);
             needs.push((group, wanted));
             continue;
         }
@@ -126,7 +126,7 @@ pub(super) fn plan_all(
             (after, leaving)
         };
         if after != *before || (!placement.wanted.is_open && differs(placement)) {
-            layout.shift(group, before, &after);
+            layout.shift_members(group, before, &after);
             needs.push((
                 group,
                 wanted_with(placement, after, leaving.map(Cause::Leave)),
@@ -141,7 +141,7 @@ pub(super) fn plan_all(
 pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
     let mut is_unknown = false;
-    for placement in mirror.ordinary() {
+    for placement in mirror.user_groups() {
         nodes.extend(placement.wanted.members.nodes());
         nodes.extend(placement.actual.nodes());
         is_unknown |= !mirror.is_confirmed(placement) && steps.obstacle(placement.group).is_none();
@@ -167,7 +167,7 @@ pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) ->
 
 /// Chooses a node outside `taken` for one more replica. Prefers a node that already has a replica of the group, because
 /// no data has to be copied there. Otherwise avoids the zones of `others` if possible.
-pub(super) fn target(
+pub(super) fn choose_target(
     placement: &Placement,
     layout: &Layout,
     taken: &Members,
@@ -195,27 +195,32 @@ pub(super) fn group_members(placement: &Placement, layout: &Layout) -> Members {
         wanted.members.voters.contains(node) && !works
     });
     for node in lost {
-        members = without(placement, layout, members, node);
+        members = with_substitute(placement, layout, members, node);
     }
     while members.voters.len() < usize::from(wanted.counts.0)
-        && let new = target(placement, layout, &members, &members.voters)
+        && let new = choose_target(placement, layout, &members, &members.voters)
         && let Some(node) = new.or_else(|| substitute_voter(placement, layout, &members))
     {
         members.voters.push(node);
         members.passive.retain(|it| *it != node);
     }
     for node in working {
-        members = without(placement, layout, members, node);
+        members = with_substitute(placement, layout, members, node);
     }
     filled(placement, layout, members, wanted.counts)
 }
 
 /// Returns `members` with another node in place of `node`. If no substitute is found, `node` usually stays.
-fn without(placement: &Placement, layout: &Layout, members: Members, node: NodeId) -> Members {
+fn with_substitute(
+    placement: &Placement,
+    layout: &Layout,
+    members: Members,
+    node: NodeId,
+) -> Members {
     let mut others = members.voters.clone();
     others.retain(|other| *other != node);
     let is_dead_voter = members.voters.contains(&node) && layout.liveness(node) == Liveness::Dead;
-    let new = target(placement, layout, &members, &others)
+    let new = choose_target(placement, layout, &members, &others)
         .or_else(|| substitute_voter(placement, layout, &members).filter(|_| is_dead_voter));
     // Drop the node even without a substitute if it has no replica yet and will never accept one. Otherwise the group
     // would wait for the replica, and a leaving node would wait for the group.
@@ -256,13 +261,13 @@ pub(super) fn filled(
     counts: (u16, u16),
 ) -> Members {
     while members.voters.len() < usize::from(counts.0)
-        && let Some(node) = target(placement, layout, &members, &members.voters)
+        && let Some(node) = choose_target(placement, layout, &members, &members.voters)
     {
         members.voters.push(node);
     }
     while members.passive.len() < usize::from(counts.1)
         && let all = members.nodes().collect::<Vec<_>>()
-        && let Some(node) = target(placement, layout, &members, &all)
+        && let Some(node) = choose_target(placement, layout, &members, &all)
     {
         members.passive.push(node);
     }

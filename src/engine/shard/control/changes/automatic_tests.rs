@@ -6,7 +6,7 @@ use margay_wire::admin::{NodeEnd, Obstacle};
 
 /// The changes, each with the obstacle that it names.
 fn listed(sample: &Sample) -> Vec<(String, Option<Obstacle>)> {
-    let (mirror, layout) = sample.seen();
+    let (mirror, layout) = sample.mirror_and_layout();
     let all = changes(&mirror, &layout, &StepQueue::default()).into_iter();
     all.map(|it| (it.cause.to_string(), it.stuck.map(|(_, why)| why)))
         .collect()
@@ -16,8 +16,8 @@ fn listed(sample: &Sample) -> Vec<(String, Option<Obstacle>)> {
 fn a_cluster_in_order_needs_nothing_whoever_is_down() {
     let mut sample = Sample::new(7, 2);
     sample.create(20, 3).unwrap();
-    sample.hear(1, Liveness::Away);
-    sample.put(2, NodeState::Draining);
+    sample.set_liveness(1, Liveness::Away);
+    sample.set_state(2, NodeState::Draining);
     assert_eq!((sample.plan(), listed(&sample)), (0, Vec::new()));
 }
 
@@ -25,7 +25,7 @@ fn a_cluster_in_order_needs_nothing_whoever_is_down() {
 fn a_leaving_node_gives_up_its_vote_in_group_0_last() {
     let mut sample = Sample::new(6, 1);
     sample.add(&nodes(&[1, 2, 3]));
-    sample.put(3, NodeState::Leaving);
+    sample.set_state(3, NodeState::Leaving);
     assert_eq!(listed(&sample), [("leave-3".to_owned(), None)]);
     assert_eq!((sample.plan(), sample.plan()), (1, 0));
     assert!(!sample.wanted(1).has(NodeId::new(3)));
@@ -38,12 +38,12 @@ fn a_leaving_node_gives_up_its_vote_in_group_0_last() {
 fn the_replica_of_a_gone_node_stays_wanted_until_a_node_can_take_it() {
     let mut sample = Sample::new(4, 1);
     sample.add(&nodes(&[1, 2, 3]));
-    sample.put(3, NodeState::Gone);
-    sample.put(4, NodeState::Joining);
+    sample.set_state(3, NodeState::Gone);
+    sample.set_state(4, NodeState::Joining);
     sample.plan();
     assert_eq!(*sample.wanted(1), members(&[1, 2, 3], &[]));
     assert!(listed(&sample).contains(&("remove-3".to_owned(), Some(Obstacle::NoNode))));
-    sample.put(4, NodeState::Active);
+    sample.set_state(4, NodeState::Active);
     sample.plan();
     assert_eq!(*sample.wanted(1), members(&[1, 2, 4], &[]));
 }
@@ -53,10 +53,10 @@ fn a_leaving_node_stays_until_its_group_is_whole_without_it() {
     let mut sample = Sample::new(4, 1);
     sample.add(&nodes(&[1]));
     sample.placements[1].wanted.counts = (3, 0);
-    sample.put(1, NodeState::Leaving);
-    (2..=4).for_each(|node| sample.put(node, NodeState::Joining));
+    sample.set_state(1, NodeState::Leaving);
+    (2..=4).for_each(|node| sample.set_state(node, NodeState::Joining));
     for (node, voters) in [(2, &[1, 2][..]), (3, &[1, 2, 3]), (4, &[2, 3, 4])] {
-        sample.put(node, NodeState::Active);
+        sample.set_state(node, NodeState::Active);
         sample.plan();
         assert_eq!(*sample.wanted(1), members(voters, &[]));
         sample.settle();
@@ -74,7 +74,7 @@ fn a_leaving_node_is_not_awaited_for_a_replica_that_it_never_got() {
         (NodeState::Leaving, &[1, 2]),
         (NodeState::Active, &[1, 2, 3]),
     ] {
-        sample.put(3, state);
+        sample.set_state(3, state);
         sample.plan();
         assert_eq!(*sample.wanted(1), members(voters, &[]));
     }
@@ -85,9 +85,9 @@ fn a_leaving_node_is_wanted_again_if_another_voter_or_its_heir_is_removed() {
     for (gone, voters) in [(2, [1, 3, 4]), (4, [1, 2, 3])] {
         let mut sample = Sample::new(4, 1);
         sample.add(&nodes(&[1, 2, 3]));
-        sample.put(1, NodeState::Leaving);
+        sample.set_state(1, NodeState::Leaving);
         sample.plan();
-        sample.put(gone, NodeState::Gone);
+        sample.set_state(gone, NodeState::Gone);
         sample.plan();
         sample.settle();
         assert_eq!(*sample.wanted(1), members(&voters, &[]));
@@ -100,8 +100,8 @@ fn a_dead_node_loses_only_the_replicas_of_groups_with_a_quorum() {
     let mut sample = Sample::new(6, 1);
     sample.add(&nodes(&[1, 2, 3]));
     sample.add(&nodes(&[1, 4, 5]));
-    sample.hear(1, Liveness::Dead);
-    sample.hear(2, Liveness::Down);
+    sample.set_liveness(1, Liveness::Dead);
+    sample.set_liveness(2, Liveness::Down);
     assert_eq!(sample.plan(), 2);
     assert_eq!(*sample.wanted(0), members(&[2, 3, 4, 5, 6], &[1]));
     assert_eq!(*sample.wanted(1), members(&[1, 2, 3], &[]));
@@ -112,14 +112,14 @@ fn a_dead_node_loses_only_the_replicas_of_groups_with_a_quorum() {
 fn a_target_that_stays_away_is_given_up() {
     let mut sample = Sample::new(5, 1);
     sample.add(&nodes(&[1, 2, 3]));
-    sample.put(3, NodeState::Leaving);
+    sample.set_state(3, NodeState::Leaving);
     sample.plan();
     assert_eq!(*sample.wanted(1), members(&[1, 2, 4], &[]));
-    sample.hear(4, Liveness::Down);
+    sample.set_liveness(4, Liveness::Down);
     assert_eq!(sample.plan(), 0);
     let down = Obstacle::Down(NodeId::new(4));
     assert_eq!(listed(&sample), [("leave-3".to_owned(), Some(down))]);
-    sample.hear(4, Liveness::Away);
+    sample.set_liveness(4, Liveness::Away);
     sample.plan();
     assert_eq!(*sample.wanted(1), members(&[1, 2, 5], &[]));
 }
@@ -128,12 +128,12 @@ fn a_target_that_stays_away_is_given_up() {
 fn a_leave_names_a_target_without_room_and_is_undone_with_an_undrain() {
     let mut sample = Sample::new(4, 1);
     sample.add(&nodes(&[1, 2, 3]));
-    sample.put(3, NodeState::Leaving);
+    sample.set_state(3, NodeState::Leaving);
     sample.plan();
-    sample.hear(4, Liveness::Full);
+    sample.set_liveness(4, Liveness::Full);
     let full = Obstacle::Held("node 4 has no room".to_owned());
     assert_eq!(listed(&sample), [("leave-3".to_owned(), Some(full))]);
-    sample.put(3, NodeState::Active);
+    sample.set_state(3, NodeState::Active);
     assert_eq!((sample.plan(), sample.plan()), (1, 0));
     assert_eq!(*sample.wanted(1), members(&[1, 2, 3], &[]));
     assert_eq!(listed(&sample), [("refill".to_owned(), None)]);
@@ -156,14 +156,14 @@ fn a_new_node_is_passive_in_group_0_before_it_votes() {
     let mut sample = Sample::new(4, 1);
     sample.placements[0].wanted.members = members(&[1, 2, 3], &[]);
     sample.settle();
-    sample.put(4, NodeState::Joining);
+    sample.set_state(4, NodeState::Joining);
     sample.plan();
     sample.settle();
     assert_eq!(
         (sample.plan(), sample.wanted(0)),
         (0, &members(&[1, 2, 3], &[4]))
     );
-    sample.put(4, NodeState::Active);
+    sample.set_state(4, NodeState::Active);
     sample.plan();
     assert_eq!(*sample.wanted(0), members(&[1, 2, 3, 4], &[]));
 }
@@ -193,9 +193,9 @@ fn the_choice_of_voters_for_group_0_comes_to_rest_whichever_voters_are_reported(
             row.zone = (zoning / 3_u32.pow(digit) % 3).to_string();
         }
         if let Some(node) = down {
-            sample.hear(node, Liveness::Down);
+            sample.set_liveness(node, Liveness::Down);
         }
-        let (layout, mut system) = (sample.seen().1, sample.placements[0].clone());
+        let (layout, mut system) = (sample.mirror_and_layout().1, sample.placements[0].clone());
         let mut next = |wanted: &Members, reported: &Members| {
             system.wanted.members = wanted.clone();
             system.actual.voters = numbered(&reported.voters);
@@ -221,7 +221,7 @@ fn the_choice_of_voters_for_group_0_comes_to_rest_whichever_voters_are_reported(
 #[test]
 fn group_0_does_not_wait_for_a_full_node_to_relieve_a_voter_of_its_zone() {
     let mut sample = Sample::new(4, 1);
-    sample.zone(3);
+    sample.assign_zones(3);
     sample.plan();
     sample.settle();
     for (node, liveness, voters) in [
@@ -229,7 +229,7 @@ fn group_0_does_not_wait_for_a_full_node_to_relieve_a_voter_of_its_zone() {
         (1, Liveness::Live, [2, 3, 4]),
         (4, Liveness::Full, [1, 2, 3]),
     ] {
-        sample.hear(node, liveness);
+        sample.set_liveness(node, liveness);
         sample.plan();
         assert_eq!(sample.wanted(0).voters, nodes(&voters));
     }
@@ -239,7 +239,7 @@ fn group_0_does_not_wait_for_a_full_node_to_relieve_a_voter_of_its_zone() {
 fn nothing_moves_for_a_group_0_that_went_back() {
     let mut sample = Sample::new(5, 1);
     sample.add(&nodes(&[1, 2, 3]));
-    sample.put(3, NodeState::Leaving);
+    sample.set_state(3, NodeState::Leaving);
     sample.history = sample.history.and(Ballot::new(7), Index::new(5)).unwrap();
     assert_eq!(sample.plan(), 0);
     assert!(listed(&sample).contains(&("survey".to_owned(), None)));
@@ -267,7 +267,7 @@ fn reported_members_are_adopted_and_only_filled_up() {
 fn group_0_gets_no_voter_with_which_one_zone_could_stop_it() {
     for (count, voters) in [(4, 3), (5, 5)] {
         let mut sample = Sample::new(count, 1);
-        sample.zone(3);
+        sample.assign_zones(3);
         sample.plan();
         sample.settle();
         assert_eq!((sample.wanted(0).voters.len(), sample.plan()), (voters, 0));
@@ -278,8 +278,8 @@ fn group_0_gets_no_voter_with_which_one_zone_could_stop_it() {
 fn a_leave_is_stuck_as_a_whole_when_only_group_0_could_go_on() {
     let mut sample = Sample::new(3, 1);
     sample.add(&nodes(&[1, 2, 3]));
-    sample.put(3, NodeState::Leaving);
-    let (mirror, layout) = sample.seen();
+    sample.set_state(3, NodeState::Leaving);
+    let (mirror, layout) = sample.mirror_and_layout();
     let leave = &changes(&mirror, &layout, &StepQueue::default())[0];
     assert_eq!((leave.left_count, leave.stuck_count), (2, 2));
 }
@@ -296,7 +296,7 @@ fn a_replacement_is_stuck_as_a_whole_while_its_successor_cannot_get_group_0() {
         .placements
         .iter_mut()
         .for_each(|it| it.wanted.renew = nodes(&[3]));
-    let (mirror, layout) = sample.seen();
+    let (mirror, layout) = sample.mirror_and_layout();
     let steps = StepQueue::stuck_at(GroupId::SYSTEM, Obstacle::NoQuorum);
     let replace = &changes(&mirror, &layout, &steps)[0];
     assert_eq!((replace.left_count, replace.stuck_count), (2, 2));
@@ -308,7 +308,7 @@ fn a_removed_successor_is_waited_for_by_no_change() {
     sample.add(&nodes(&[1, 2, 3]));
     sample.rows[2].end_as(NodeEnd::Removed);
     sample.placements.last_mut().unwrap().wanted.renew = nodes(&[3]);
-    let (mirror, layout) = sample.seen();
+    let (mirror, layout) = sample.mirror_and_layout();
     let changes = changes(&mirror, &layout, &StepQueue::default());
     let found: Vec<_> = changes
         .into_iter()

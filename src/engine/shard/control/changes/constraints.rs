@@ -72,7 +72,7 @@ pub(super) fn exclude_without_machine<S: Environment>(
 
 impl PlacementDriver {
     /// Drops the expired reports of missing slots, because those shards may have a free slot again.
-    pub(super) fn forget_slotless(&mut self, tick: u64) {
+    pub(super) fn expire_slotless(&mut self, tick: u64) {
         let count = self.slotless.len();
         self.slotless.retain(|_, until_tick| tick < *until_tick);
         if self.slotless.len() < count {
@@ -91,7 +91,7 @@ impl PlacementDriver {
             layout.exclude(*group, *node, Constraint::Slot);
         }
         let mut by_machine: BTreeMap<_, Vec<GroupId>> = BTreeMap::new();
-        for placement in self.mirror.ordinary() {
+        for placement in self.mirror.user_groups() {
             if let Some((name, version)) = &placement.machine {
                 let groups = by_machine.entry((name.as_str(), *version));
                 groups.or_default().push(placement.group);

@@ -42,7 +42,9 @@ pub(super) fn first_members(
         // so the wanted voter counts of the existing groups are a lower bound for that size. The new groups then get
         // their missing replicas later, like the existing ones.
         0 => {
-            let lacking = mirror.ordinary().map(|it| usize::from(it.wanted.counts.0));
+            let lacking = mirror
+                .user_groups()
+                .map(|it| usize::from(it.wanted.counts.0));
             let stays = |state| !matches!(state, NodeState::Gone | NodeState::Leaving);
             let staying_count = layout.nodes().filter(|(_, state)| stays(*state)).count();
             let size = lacking
@@ -87,7 +89,7 @@ impl Changes {
         let (mut first, applied) = (driver.mirror.next_group(), driver.mirror.applied());
         driver.placed.retain(|(index, _)| *index > applied);
         for nodes in driver.placed.iter().flat_map(|(_, members)| members) {
-            layout.count_first(GroupId::new(first), nodes);
+            layout.add_group(GroupId::new(first), nodes);
             first += 1;
         }
         let mut fit = layout.clone();
@@ -189,7 +191,12 @@ mod tests {
         let mut sample = Sample::new(7, 14);
         sample.create(980, 3).unwrap();
         assert_eq!(sample.load_range(), (30, 31));
-        let leads = sample.seen().1.loads().into_iter().map(|(_, leads)| leads);
+        let leads = sample
+            .mirror_and_layout()
+            .1
+            .loads()
+            .into_iter()
+            .map(|(_, leads)| leads);
         assert!(leads.clone().all(|it| (8..=12).contains(&it)), "{leads:?}");
     }
 
@@ -205,7 +212,7 @@ mod tests {
     #[test]
     fn replicas_are_in_different_zones_before_they_are_even() {
         let mut sample = Sample::new(7, 2);
-        sample.zone(3);
+        sample.assign_zones(3);
         sample.create(100, 3).unwrap();
         assert!(!sample.shares_zone());
     }
@@ -213,13 +220,13 @@ mod tests {
     #[test]
     fn nodes_that_are_down_or_draining_are_taken_last() {
         let mut sample = Sample::new(5, 1);
-        sample.hear(2, Liveness::Down);
-        sample.put(4, NodeState::Draining);
+        sample.set_liveness(2, Liveness::Down);
+        sample.set_state(4, NodeState::Draining);
         sample.create(3, 3).unwrap();
         assert!((1..=3).all(|group| *sample.wanted(group) == members(&[1, 3, 5], &[])));
         sample.create(1, 5).unwrap();
-        sample.hear(1, Liveness::Down);
-        sample.hear(3, Liveness::Down);
+        sample.set_liveness(1, Liveness::Down);
+        sample.set_liveness(3, Liveness::Down);
         let refused = KeyspaceRefusal::BadReplicaCount { max: 3 };
         assert_eq!(sample.create(1, 4), Err(refused));
     }
@@ -228,8 +235,8 @@ mod tests {
     fn a_cluster_that_has_lost_nodes_fills_its_new_groups_up_later() {
         let mut sample = Sample::new(3, 1);
         sample.create(1, 0).unwrap();
-        sample.put(2, NodeState::Gone);
-        sample.put(3, NodeState::Gone);
+        sample.set_state(2, NodeState::Gone);
+        sample.set_state(3, NodeState::Gone);
         sample.create(1, 0).unwrap();
         assert_eq!(*sample.wanted(2), members(&[1], &[]));
         assert_eq!(sample.placements[2].wanted.counts, (3, 0));
@@ -240,8 +247,8 @@ mod tests {
     #[test]
     fn nodes_that_are_joining_count_for_the_default_number_of_replicas() {
         let mut sample = Sample::new(3, 1);
-        sample.put(2, NodeState::Joining);
-        sample.put(3, NodeState::Joining);
+        sample.set_state(2, NodeState::Joining);
+        sample.set_state(3, NodeState::Joining);
         sample.create(1, 0).unwrap();
         assert_eq!(sample.placements[1].wanted.counts, (3, 0));
     }

@@ -23,9 +23,9 @@ use margay_wire::admin::{Cause, ChangeRefusal, Members};
 /// replicas.
 pub(super) fn plan(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
     let mut plan = Vec::new();
-    for placement in mirror.ordinary() {
+    for placement in mirror.user_groups() {
         if let Some((count, members)) = next_voters(mirror, layout, placement) {
-            layout.shift(placement.group, &placement.wanted.members, &members);
+            layout.shift_members(placement.group, &placement.wanted.members, &members);
             let mut wanted = wanted_with(placement, members, Some(Cause::Refill));
             wanted.counts.0 = count;
             plan.push((placement.group, wanted));
@@ -119,8 +119,8 @@ mod tests {
     }
 
     fn grow(sample: &mut Sample) -> usize {
-        let (mirror, mut layout) = sample.seen();
-        sample.want(plan(&mirror, &mut layout));
+        let (mirror, mut layout) = sample.mirror_and_layout();
+        sample.apply_plan(plan(&mirror, &mut layout));
         sample.wanted(1).voters.len()
     }
 
@@ -141,13 +141,13 @@ mod tests {
     fn a_node_that_cannot_take_a_replica_does_not_count() {
         for state in [NodeState::Joining, NodeState::Draining, NodeState::Leaving] {
             let mut sample = with_target(3, 3);
-            sample.put(3, state);
+            sample.set_state(3, state);
             assert_eq!(grow(&mut sample), 1, "{state:?}");
         }
         let mut sample = with_target(3, 3);
-        sample.hear(3, Liveness::Down);
+        sample.set_liveness(3, Liveness::Down);
         assert_eq!(grow(&mut sample), 1);
-        sample.hear(3, Liveness::Live);
+        sample.set_liveness(3, Liveness::Live);
         assert_eq!(grow(&mut sample), 3);
     }
 
@@ -155,7 +155,7 @@ mod tests {
     fn growth_is_listed_before_it_is_planned_and_is_no_lost_replica() {
         let mut sample = with_target(3, 3);
         for _ in 0..2 {
-            let (mirror, layout) = sample.seen();
+            let (mirror, layout) = sample.mirror_and_layout();
             let listed = changes(&mirror, &layout, &StepQueue::default());
             assert_eq!((listed.len(), &listed[0].cause), (1, &Cause::Refill));
             assert!(!lacks_voter(&mirror, &sample.placements[1]));
@@ -169,9 +169,10 @@ mod tests {
         for (replicas, voters) in [(3, &[1, 2, 3][..]), (1, &[1])] {
             let mut sample = with_target(3, 3);
             grow(&mut sample);
-            let (mirror, mut layout) = sample.seen();
-            sample
-                .want(alter(&mirror, &mut layout, "jobs", &[GROUP], Some(replicas), None).unwrap());
+            let (mirror, mut layout) = sample.mirror_and_layout();
+            sample.apply_plan(
+                alter(&mirror, &mut layout, "jobs", &[GROUP], Some(replicas), None).unwrap(),
+            );
             assert_eq!(*sample.wanted(1), members(voters, &[]));
             let undo = sample.placements[1].wanted.undo.as_ref();
             assert_eq!(undo.unwrap().0, Cause::Alter("jobs".to_owned()));
@@ -182,7 +183,7 @@ mod tests {
     fn a_target_is_only_raised_and_never_given_to_a_chosen_number() {
         let mut sample = with_target(3, 5);
         sample.add(&nodes(&[1]));
-        let (mirror, groups) = (sample.seen().0, [GROUP, GroupId::new(2)]);
+        let (mirror, groups) = (sample.mirror_and_layout().0, [GROUP, GroupId::new(2)]);
         assert_eq!(raise_targets(&mirror, &groups, 4), Ok(Vec::new()));
         let raised = vec![(GROUP, Edit::ReplicaTarget(Some(7)))];
         assert_eq!(raise_targets(&mirror, &groups, 7), Ok(raised));

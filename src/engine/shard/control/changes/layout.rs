@@ -87,7 +87,7 @@ type PlacementCost = (usize, usize, usize);
 /// appears under that number.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
-    hosts: Vec<NodeLoad>,
+    node_loads: Vec<NodeLoad>,
     shard_groups_max: usize,
     rules: Rules,
     constraints: BTreeMap<(GroupId, NodeId), Constraint>,
@@ -121,13 +121,13 @@ impl Layout {
             }
         };
         let mut layout = Self {
-            hosts: rows.iter().enumerate().map(host).collect(),
+            node_loads: rows.iter().enumerate().map(host).collect(),
             shard_groups_max,
             rules,
             constraints: BTreeMap::new(),
         };
         for placement in mirror.all() {
-            layout.shift(
+            layout.shift_members(
                 placement.group,
                 &Members::default(),
                 &placement.wanted.members,
@@ -140,16 +140,18 @@ impl Layout {
     }
 
     fn position(&self, node: NodeId) -> Option<usize> {
-        self.hosts.binary_search_by_key(&node, |it| it.node).ok()
+        self.node_loads
+            .binary_search_by_key(&node, |it| it.node)
+            .ok()
     }
 
     fn host(&self, node: NodeId) -> Option<&NodeLoad> {
-        self.hosts.get(self.position(node)?)
+        self.node_loads.get(self.position(node)?)
     }
 
     /// Returns all nodes in the node table with their states, including nodes that are gone.
     pub(super) fn nodes(&self) -> impl Iterator<Item = (NodeId, NodeState)> {
-        self.hosts.iter().map(|host| (host.node, host.state))
+        self.node_loads.iter().map(|host| (host.node, host.state))
     }
 
     /// Returns the state of a node, or `None` if the node table lacks it. After a forced recovery of group 0, other
@@ -173,7 +175,7 @@ impl Layout {
     /// Marks a node as leaving in this layout only, so that a plan can show the consequences.
     pub(super) fn suppose_leaving(&mut self, node: NodeId) {
         if let Some(at) = self.position(node) {
-            self.hosts[at].state = NodeState::Leaving;
+            self.node_loads[at].state = NodeState::Leaving;
         }
     }
 
@@ -258,10 +260,12 @@ impl Layout {
         let zones = others.iter().filter_map(|node| self.host(*node));
         let zones: Vec<usize> = zones.map(|host| host.zone).collect();
         // Break ties by starting at a node that depends on the group id.
-        let first = group.number() as usize % self.hosts.len().max(1);
-        let hosts = self.hosts[first..].iter().chain(&self.hosts[..first]);
-        let hosts = hosts.filter(|host| may(host) && self.has_slot(host, group));
-        let best = hosts.min_by_key(|host| {
+        let first = group.number() as usize % self.node_loads.len().max(1);
+        let node_loads = self.node_loads[first..]
+            .iter()
+            .chain(&self.node_loads[..first]);
+        let node_loads = node_loads.filter(|host| may(host) && self.has_slot(host, group));
+        let best = node_loads.min_by_key(|host| {
             let neighbours = zones.iter().filter(|zone| **zone == host.zone).count();
             let weight = host.weight(2 * host.replica_count + 1);
             let fitness = (host.liveness, host.state != NodeState::Active);
@@ -273,8 +277,11 @@ impl Layout {
     /// Returns the nodes that can be first members of a new group. A joining node does not create replicas of new
     /// groups yet, and a leaving node should not get any.
     pub(super) fn first_member_candidates(&self) -> impl Iterator<Item = NodeId> {
-        let hosts = self.hosts.iter().filter(|host| can_be_first_member(host));
-        hosts.map(|host| host.node)
+        let node_loads = self
+            .node_loads
+            .iter()
+            .filter(|host| can_be_first_member(host));
+        node_loads.map(|host| host.node)
     }
 
     /// Chooses `count` nodes for a new group, in the order of their replica numbers, and adds their replicas to the
@@ -301,14 +308,14 @@ impl Layout {
             let idlest = (0..count).min_by_key(leads)?;
             nodes.swap(preferred, idlest);
         }
-        self.count_first(group, &nodes);
+        self.add_group(group, &nodes);
         Some(nodes)
     }
 
     /// Adds a new group with the voters `nodes` to the load.
-    pub(super) fn count_first(&mut self, group: GroupId, nodes: &[NodeId]) {
+    pub(super) fn add_group(&mut self, group: GroupId, nodes: &[NodeId]) {
         let members = Members::new(nodes.to_vec(), Vec::new());
-        self.shift(group, &Members::default(), &members);
+        self.shift_members(group, &Members::default(), &members);
         if let Some(leader) = nodes.get(self.preferred(group, nodes)) {
             self.count_leader(group, *leader, 1);
         }
@@ -360,18 +367,18 @@ impl Layout {
 
     fn count_leader(&mut self, group: GroupId, node: NodeId, by: isize) {
         if let Some(at) = self.position(node) {
-            let shard = self.hosts[at].shard_of(group);
-            let leads = &mut self.hosts[at].shards[shard].1;
+            let shard = self.node_loads[at].shard_of(group);
+            let leads = &mut self.node_loads[at].shards[shard].1;
             *leads = leads.saturating_add_signed(by);
         }
     }
 
     /// Updates this layout's counts for a change of a group's members from `before` to `after`.
-    pub(super) fn shift(&mut self, group: GroupId, before: &Members, after: &Members) {
+    pub(super) fn shift_members(&mut self, group: GroupId, before: &Members, after: &Members) {
         let before = before.nodes().map(|node| (node, -1));
         for (node, by) in after.nodes().map(|node| (node, 1)).chain(before) {
             if let Some(at) = self.position(node) {
-                let host = &mut self.hosts[at];
+                let host = &mut self.node_loads[at];
                 let shard = host.shard_of(group);
                 host.shards[shard].0 = host.shards[shard].0.saturating_add_signed(by);
                 host.replica_count = host.replica_count.saturating_add_signed(by);
@@ -382,7 +389,10 @@ impl Layout {
     /// Returns the numbers of replicas and of preferred leaders on each shard of the active nodes.
     #[cfg(test)]
     pub(super) fn loads(&self) -> Vec<(usize, usize)> {
-        let active = self.hosts.iter().filter(|it| it.state == NodeState::Active);
+        let active = self
+            .node_loads
+            .iter()
+            .filter(|it| it.state == NodeState::Active);
         active.flat_map(|host| host.shards.clone()).collect()
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn even_out(
 ) -> Vec<(GroupId, NodeId)> {
     let moves: BTreeMap<GroupId, &Wanted> = moves.iter().map(|(id, it)| (*id, it)).collect();
     let mut choices = Vec::new();
-    for placement in mirror.ordinary() {
+    for placement in mirror.user_groups() {
         let (group, moved) = (placement.group, moves.get(&placement.group).copied());
         let Some(leader) = layout.leader_of(mirror, placement) else {
             continue;
@@ -95,14 +95,14 @@ mod tests {
     /// Rebalances as often as an operator's repeated request would. Returns the number of rounds that changed anything.
     fn rebalance_fully(sample: &mut Sample) -> usize {
         for round in 0..10 {
-            let (mirror, mut layout) = sample.seen();
+            let (mirror, mut layout) = sample.mirror_and_layout();
             let moves = rebalance(&mirror, &mut layout);
             let leaders = even_out(&mirror, &mut layout, &moves);
             if moves.is_empty() && leaders.is_empty() {
                 return round;
             }
             sample.policies.preferred_leaders.extend(leaders);
-            sample.want(moves);
+            sample.apply_plan(moves);
             sample.settle();
         }
         panic!("the rebalancing does not end");
@@ -111,14 +111,14 @@ mod tests {
     /// Returns a cluster whose groups were created before all but three of its nodes joined.
     fn grown(node_count: u16, shards: u16, groups: u32) -> Sample {
         let mut sample = Sample::new(node_count, shards);
-        (4..=node_count).for_each(|number| sample.put(number, NodeState::Joining));
+        (4..=node_count).for_each(|number| sample.set_state(number, NodeState::Joining));
         sample.create(groups, 3).unwrap();
-        (4..=node_count).for_each(|number| sample.put(number, NodeState::Active));
+        (4..=node_count).for_each(|number| sample.set_state(number, NodeState::Active));
         sample
     }
 
     fn spread_of_leaders(sample: &Sample) -> usize {
-        let loads = sample.seen().1.loads();
+        let loads = sample.mirror_and_layout().1.loads();
         let leads = || loads.iter().map(|(_, leads)| *leads);
         leads().max().unwrap() - leads().min().unwrap()
     }
@@ -148,7 +148,7 @@ mod tests {
         let mut sample = grown(3, 1, 12);
         let all_on_one = (1..=12).map(|id| (GroupId::new(id), NodeId::new(2)));
         sample.policies.preferred_leaders.extend(all_on_one);
-        sample.put(3, NodeState::Draining);
+        sample.set_state(3, NodeState::Draining);
         rebalance_fully(&mut sample);
         assert!(
             sample

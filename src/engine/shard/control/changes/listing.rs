@@ -34,7 +34,7 @@ pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQue
             }
         }
     };
-    for placement in mirror.ordinary() {
+    for placement in mirror.user_groups() {
         for cause in causes(mirror, layout, placement) {
             let obstacle = obstacle(mirror, layout, placement, &cause);
             let obstacle = obstacle.or_else(|| steps.obstacle(placement.group).cloned());

@@ -78,7 +78,7 @@ impl PlacementMirror {
     }
 
     /// Returns the placements of all groups except group 0.
-    pub(super) fn ordinary(&self) -> impl Iterator<Item = &Placement> {
+    pub(super) fn user_groups(&self) -> impl Iterator<Item = &Placement> {
         self.all().filter(|it| it.group != GroupId::SYSTEM)
     }
 

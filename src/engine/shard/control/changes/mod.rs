@@ -171,8 +171,8 @@ impl PlacementDriver {
     ) -> Result<(), Refusal> {
         let tick = system.context.alarms.tick();
         self.watch_nodes(system.context);
-        self.forget_slotless(tick);
-        self.hand_out_steps(system.context);
+        self.expire_slotless(tick);
+        self.dispatch_steps(system.context);
         // Propose nothing until the previous entries are applied. Edits that arrive meanwhile are batched.
         if self.mirror.is_behind() {
             return Ok(());
@@ -184,7 +184,7 @@ impl PlacementDriver {
         let mut edits = Vec::new();
         if self.planned_tick.is_none_or(is_due) {
             edits = self.plan(system.context, offers);
-            self.hand_out_steps(system.context);
+            self.dispatch_steps(system.context);
         }
         let pending_report_edits = std::mem::take(&mut self.pending_report_edits).into_iter();
         let pending_report_edits = pending_report_edits
@@ -218,7 +218,7 @@ impl PlacementDriver {
         self.steps.rebuild_queues(&self.mirror, &layout);
         self.stuck = listing::changes(&self.mirror, &layout, &self.steps);
         self.stuck.retain(|change| change.stuck.is_some());
-        let short = self.mirror.ordinary();
+        let short = self.mirror.user_groups();
         let short = short.filter(|it| listing::lacks_voter(&self.mirror, it));
         self.short = short.map(|it| it.group).collect();
         let mut needs = automatic::plan_all(&self.mirror, &mut layout, &self.steps);

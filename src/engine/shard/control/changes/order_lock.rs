@@ -30,7 +30,7 @@ impl OrderLock {
         self.0.as_ref().map_or(Ok(()), |_| Err(NOT_READY))
     }
 
-    pub(super) fn begin(&mut self, change: OperatorChange, now_ns: u64) {
+    pub(super) fn acquire(&mut self, change: OperatorChange, now_ns: u64) {
         self.0 = Some((change, now_ns + LOCK_TIMEOUT_NS));
     }
 }

@@ -131,7 +131,7 @@ pub(super) fn alter(
             return Err(ChangeRefusal::NoNode(placement.group));
         }
         require_quorum(placement, layout, &after)?;
-        layout.shift(placement.group, &placement.wanted.members, &after);
+        layout.shift_members(placement.group, &placement.wanted.members, &after);
         let mut wanted = wanted_with(placement, after, Some(cause.clone()));
         wanted.counts = counts;
         wanted
@@ -185,7 +185,9 @@ pub(super) fn is_stable(mirror: &PlacementMirror, layout: &Layout, placement: &P
 /// Plans moves that spread the replicas over more zones, or that even out the load of the shards. Groups whose members
 /// are changing or unreachable are left alone.
 pub(super) fn rebalance(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
-    let stable = mirror.ordinary().filter(|it| is_stable(mirror, layout, it));
+    let stable = mirror
+        .user_groups()
+        .filter(|it| is_stable(mirror, layout, it));
     let stable: Vec<&Placement> = stable.collect();
     let mut moved: BTreeMap<GroupId, Members> = BTreeMap::new();
     for _ in 0..PASSES_MAX {
@@ -193,7 +195,7 @@ pub(super) fn rebalance(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(G
         for Placement { group, wanted, .. } in stable.iter().copied() {
             let before = moved.get(group).unwrap_or(&wanted.members);
             if let Some(after) = improve_by_one_move(layout, *group, before) {
-                layout.shift(*group, before, &after);
+                layout.shift_members(*group, before, &after);
                 moved.insert(*group, after);
                 is_even = false;
             }
@@ -230,7 +232,7 @@ pub(super) fn cancel(mirror: &PlacementMirror, cause: &Cause) -> Plan {
     if !matches!(cause, Move(_) | Alter(_) | Rebalance | Leave(_)) {
         return Err(ChangeRefusal::NotCancellable(cause.clone()));
     }
-    let plan = mirror.ordinary().filter_map(|placement| {
+    let plan = mirror.user_groups().filter_map(|placement| {
         let (known, ..) = placement.wanted.undo.as_ref()?;
         let wanted = undone(placement).filter(|_| known == cause && mirror.is_confirmed(placement));
         Some((placement.group, wanted?))
@@ -271,7 +273,7 @@ pub(super) fn leave(mirror: &PlacementMirror, layout: &mut Layout, node: NodeId)
         if group != GroupId::SYSTEM && (is_short || after.nodes().any(is_leaving)) {
             return Err(ChangeRefusal::NoNode(group));
         }
-        layout.shift(group, before, &after);
+        layout.shift_members(group, before, &after);
         plan.push((group, wanted_with(placement, after, None)));
     }
     Ok(plan)

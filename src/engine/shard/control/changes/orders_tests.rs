@@ -10,24 +10,24 @@ fn node(number: u16) -> NodeId {
 }
 
 fn moved(sample: &Sample, from: u16, to: u16) -> Plan {
-    let (mirror, layout) = sample.seen();
+    let (mirror, layout) = sample.mirror_and_layout();
     move_replica(&mirror, &layout, GROUP, node(from), node(to))
 }
 
 fn altered(sample: &Sample, replicas: u16, passive: u16) -> Plan {
-    let (mirror, mut layout) = sample.seen();
+    let (mirror, mut layout) = sample.mirror_and_layout();
     let (replicas, passive) = (Some(replicas), Some(passive));
     alter(&mirror, &mut layout, "jobs", &[GROUP], replicas, passive)
 }
 
 fn left(sample: &Sample, number: u16) -> Plan {
-    let (mirror, mut layout) = sample.seen();
+    let (mirror, mut layout) = sample.mirror_and_layout();
     leave(&mirror, &mut layout, node(number))
 }
 
 fn rebalanced(sample: &mut Sample) -> usize {
-    let (mirror, mut layout) = sample.seen();
-    let count = sample.want(rebalance(&mirror, &mut layout));
+    let (mirror, mut layout) = sample.mirror_and_layout();
+    let count = sample.apply_plan(rebalance(&mirror, &mut layout));
     sample.settle();
     count
 }
@@ -36,9 +36,9 @@ fn rebalanced(sample: &mut Sample) -> usize {
 fn a_move_that_cannot_be_is_refused_with_its_cause() {
     let mut sample = Sample::new(7, 1);
     sample.add(&nodes(&[1, 2, 3]));
-    sample.hear(5, Liveness::Down);
-    sample.hear(7, Liveness::Full);
-    sample.put(6, NodeState::Draining);
+    sample.set_liveness(5, Liveness::Down);
+    sample.set_liveness(7, Liveness::Full);
+    sample.set_state(6, NodeState::Draining);
     for (from, to, refusal) in [
         (4, 5, ChangeRefusal::NoReplica(GROUP, node(4))),
         (1, 2, ChangeRefusal::HasReplica(GROUP, node(2))),
@@ -49,8 +49,8 @@ fn a_move_that_cannot_be_is_refused_with_its_cause() {
     ] {
         assert_eq!(moved(&sample, from, to), Err(refusal));
     }
-    sample.hear(1, Liveness::Down);
-    sample.hear(2, Liveness::Down);
+    sample.set_liveness(1, Liveness::Down);
+    sample.set_liveness(2, Liveness::Down);
     assert_eq!(moved(&sample, 1, 4), Err(ChangeRefusal::NoQuorum(GROUP)));
 }
 
@@ -58,14 +58,14 @@ fn a_move_that_cannot_be_is_refused_with_its_cause() {
 fn a_move_can_be_repeated_and_cancelled_and_keeps_other_orders_out() {
     let mut sample = Sample::new(5, 1);
     sample.add(&nodes(&[1, 2, 3]));
-    sample.want(moved(&sample, 1, 4).unwrap());
+    sample.apply_plan(moved(&sample, 1, 4).unwrap());
     assert_eq!(moved(&sample, 1, 4), Ok(Vec::new()));
     let busy = Err(ChangeRefusal::Busy(Cause::Move(GROUP)));
     assert_eq!(
         (moved(&sample, 2, 5), altered(&sample, 1, 0)),
         (busy.clone(), busy)
     );
-    sample.want(cancel(&sample.seen().0, &Cause::Move(GROUP)).unwrap());
+    sample.apply_plan(cancel(&sample.mirror_and_layout().0, &Cause::Move(GROUP)).unwrap());
     assert_eq!(*sample.wanted(1), members(&[1, 2, 3], &[]));
     assert!(
         sample.placements[1].wanted.is_open,
@@ -77,11 +77,11 @@ fn a_move_can_be_repeated_and_cancelled_and_keeps_other_orders_out() {
 fn an_alteration_changes_roles_before_it_copies_and_drops_the_worst_first() {
     let mut sample = Sample::new(6, 1);
     sample.add(&nodes(&[1, 2, 3, 4, 5]));
-    sample.put(2, NodeState::Gone);
-    sample.want(altered(&sample, 3, 1).unwrap());
+    sample.set_state(2, NodeState::Gone);
+    sample.apply_plan(altered(&sample, 3, 1).unwrap());
     assert_eq!(*sample.wanted(1), members(&[1, 3, 4], &[5]));
     sample.settle();
-    sample.want(altered(&sample, 5, 0).unwrap());
+    sample.apply_plan(altered(&sample, 5, 0).unwrap());
     assert_eq!(*sample.wanted(1), members(&[1, 3, 4, 5, 6], &[]));
 }
 
@@ -90,8 +90,8 @@ fn an_alteration_keeps_no_replica_on_a_full_disk_in_the_place_of_a_well_one() {
     for full in 1..=3 {
         let mut sample = Sample::new(3, 1);
         sample.add(&nodes(&[1, 2, 3]));
-        sample.hear(full, Liveness::Full);
-        sample.want(altered(&sample, 2, 0).unwrap());
+        sample.set_liveness(full, Liveness::Full);
+        sample.apply_plan(altered(&sample, 2, 0).unwrap());
         assert!(!sample.wanted(1).has(node(full)));
     }
 }
@@ -113,10 +113,10 @@ fn a_leave_costs_no_replica_and_no_quorum() {
     let mut sample = Sample::new(4, 1);
     sample.add(&nodes(&[1, 2, 3]));
     assert_eq!(left(&sample, 1).unwrap().len(), 2);
-    sample.put(2, NodeState::Leaving);
+    sample.set_state(2, NodeState::Leaving);
     assert_eq!(left(&sample, 1), Err(ChangeRefusal::NoNode(GROUP)));
     let mut sample = Sample::new(3, 1);
-    sample.hear(2, Liveness::Down);
+    sample.set_liveness(2, Liveness::Down);
     assert_eq!(
         left(&sample, 1),
         Err(ChangeRefusal::NoQuorum(GroupId::SYSTEM))
@@ -137,9 +137,9 @@ fn a_leave_costs_no_replica_that_is_being_filled() {
 fn a_leave_needs_room_elsewhere() {
     let mut sample = Sample::new(4, 1);
     sample.add(&nodes(&[1, 2, 3]));
-    sample.hear(4, Liveness::Full);
+    sample.set_liveness(4, Liveness::Full);
     assert_eq!(left(&sample, 1), Err(ChangeRefusal::NoNode(GROUP)));
-    sample.hear(4, Liveness::Live);
+    sample.set_liveness(4, Liveness::Live);
     sample.add(&nodes(&[4]));
     sample.shard_groups_max = 2;
     assert_eq!(left(&sample, 1), Err(ChangeRefusal::NoNode(GROUP)));
@@ -150,15 +150,15 @@ fn a_leave_needs_room_elsewhere() {
 #[test]
 fn a_rebalancing_fills_new_nodes_with_few_moves_and_mends_zones() {
     let mut sample = Sample::new(6, 4);
-    (4..=6).for_each(|number| sample.put(number, NodeState::Joining));
+    (4..=6).for_each(|number| sample.set_state(number, NodeState::Joining));
     sample.create(240, 3).unwrap();
-    (4..=6).for_each(|number| sample.put(number, NodeState::Active));
+    (4..=6).for_each(|number| sample.set_state(number, NodeState::Active));
     assert!(rebalanced(&mut sample) <= 240);
     assert_eq!(
         (sample.load_range(), rebalanced(&mut sample)),
         ((30, 31), 0)
     );
-    sample.zone(3);
+    sample.assign_zones(3);
     rebalanced(&mut sample);
     assert!(!sample.shares_zone());
 }
@@ -167,14 +167,14 @@ fn a_rebalancing_fills_new_nodes_with_few_moves_and_mends_zones() {
 #[test]
 fn ten_thousand_groups_on_64_nodes_are_placed_and_moved_evenly() {
     let mut sample = Sample::new(64, 4);
-    sample.zone(4);
+    sample.assign_zones(4);
     sample.create(10_000, 3).unwrap();
     let (least, most) = sample.load_range();
     assert!(most - least <= 2, "{least} to {most}");
     let planned = left(&sample, 64).unwrap().len();
-    sample.put(64, NodeState::Leaving);
+    sample.set_state(64, NodeState::Leaving);
     assert_eq!(sample.plan(), planned - 1, "group 0 comes last");
-    let (mirror, layout) = sample.seen();
+    let (mirror, layout) = sample.mirror_and_layout();
     let listed = changes(&mirror, &layout, &StepQueue::default());
     assert_eq!((listed.len(), listed[0].left_count as usize), (1, planned));
     sample.settle();
@@ -189,9 +189,9 @@ fn ten_thousand_groups_on_64_nodes_are_placed_and_moved_evenly() {
 fn each_node_has_a_bounded_number_of_steps() {
     let mut sample = Sample::new(8, 1);
     (0..300).for_each(|_| sample.add(&nodes(&[1, 2, 3])));
-    sample.put(3, NodeState::Leaving);
+    sample.set_state(3, NodeState::Leaving);
     sample.plan();
-    let ((mirror, layout), mut steps) = (sample.seen(), StepQueue::default());
+    let ((mirror, layout), mut steps) = (sample.mirror_and_layout(), StepQueue::default());
     steps.rebuild_queues(&mirror, &layout);
     let mut stepped = BTreeSet::new();
     let mut visit = |steps: &mut StepQueue, tick| {

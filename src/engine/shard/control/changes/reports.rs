@@ -239,7 +239,7 @@ mod tests {
     use margay_types::{Ballot, History, Index};
 
     fn edits(sample: &Sample, report: &Report) -> Vec<Edit> {
-        let outcome = evaluate_report(&sample.seen().0, &sample.placements[1], report);
+        let outcome = evaluate_report(&sample.mirror_and_layout().0, &sample.placements[1], report);
         outcome.unwrap_or_default().edits
     }
 
@@ -274,7 +274,7 @@ mod tests {
         let mut sample = Sample::new(3, 1);
         sample.add(&nodes(&[1, 2, 3]));
         sample.rows.push(sample.rows[2].clone());
-        sample.put(3, margay_wire::admin::NodeState::Gone);
+        sample.set_state(3, margay_wire::admin::NodeState::Gone);
         sample.history = History::FIRST.and(Ballot::new(7), Index::new(5)).unwrap();
         let [Edit::Note(_), Edit::Want(wanted)] = &edits(&sample, &report(&[1, 2, 3]))[..] else {
             panic!("it is adopted");

@@ -67,7 +67,7 @@ impl Changes {
 
     /// Handles an operator's order. For a dry run, returns the moves that the order would cause. Otherwise proposes
     /// them and fails with `NOT_READY`. Once a repeated request finds nothing left to propose, returns an empty list.
-    pub(crate) fn order<S: Environment>(
+    pub(crate) fn handle_order<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         request: ChangeRequest,
@@ -181,7 +181,7 @@ impl Changes {
 
     /// Returns a health warning if groups are waiting for new voters. Returns `None` while a change is stuck, because
     /// the warning from `stuck` is more informative.
-    pub(crate) fn short_groups(&self) -> Option<HealthReason> {
+    pub(crate) fn lacking_voter_warning(&self) -> Option<HealthReason> {
         let driver = self.driver.as_ref();
         let PlacementDriver { mirror, short, .. } = &**driver.filter(|it| it.stuck.is_empty())?;
         let short = short.iter().filter_map(|group| mirror.get(*group));
@@ -197,7 +197,7 @@ impl Changes {
     }
 
     /// Returns a health warning for each change that is stuck.
-    pub(crate) fn stuck(&self) -> impl Iterator<Item = HealthReason> {
+    pub(crate) fn stuck_warnings(&self) -> impl Iterator<Item = HealthReason> {
         let stuck = self.driver.iter().flat_map(|driver| &driver.stuck);
         stuck.filter_map(|change| {
             let text = format!("{}: {}", change.cause, change.stuck_text()?);
@@ -253,7 +253,7 @@ impl PlacementDriver {
         system: &mut SystemGroup<'_, S>,
         operation: OperatorChange,
     ) -> Answer<T> {
-        self.order_lock.begin(operation, system.context.now_ns);
+        self.order_lock.acquire(operation, system.context.now_ns);
         note_proposed(system.context);
         self.ordered = system.last_index();
         self.mirror.on_written(self.ordered, []);

@@ -71,7 +71,7 @@ impl Sample {
 
     /// Adds new groups on the nodes that the driver would choose.
     pub(super) fn create(&mut self, groups: u32, replicas: u16) -> Result<(), KeyspaceRefusal> {
-        let (mirror, mut layout) = self.seen();
+        let (mirror, mut layout) = self.mirror_and_layout();
         let first = u32::try_from(self.placements.len()).unwrap();
         let (count, all) = first_members(&mirror, &mut layout, first, groups, replicas)?;
         for nodes in all {
@@ -81,22 +81,22 @@ impl Sample {
         Ok(())
     }
 
-    pub(super) fn put(&mut self, node: u16, state: NodeState) {
+    pub(super) fn set_state(&mut self, node: u16, state: NodeState) {
         self.rows[usize::from(node) - 1].state = state;
     }
 
-    pub(super) fn hear(&mut self, node: u16, liveness: Liveness) {
+    pub(super) fn set_liveness(&mut self, node: u16, liveness: Liveness) {
         self.silent.insert(NodeId::new(node), liveness);
     }
 
     /// Assigns the nodes to `count` zones, round-robin.
-    pub(super) fn zone(&mut self, count: usize) {
+    pub(super) fn assign_zones(&mut self, count: usize) {
         for (at, row) in self.rows.iter_mut().enumerate() {
             row.zone = format!("zone-{}", at % count);
         }
     }
 
-    pub(super) fn seen(&self) -> (PlacementMirror, Layout) {
+    pub(super) fn mirror_and_layout(&self) -> (PlacementMirror, Layout) {
         let (mut mirror, mut list) = (PlacementMirror::default(), PlacementList::default());
         (list.rows, list.placements) = (self.rows.clone(), self.placements.clone());
         let read = Revision::new(self.history.clone(), Index::new(9));
@@ -112,7 +112,7 @@ impl Sample {
         (mirror, layout)
     }
 
-    pub(super) fn want(&mut self, plan: Vec<(GroupId, Wanted)>) -> usize {
+    pub(super) fn apply_plan(&mut self, plan: Vec<(GroupId, Wanted)>) -> usize {
         let count = plan.len();
         for (group, wanted) in plan {
             self.placements[group.number() as usize].wanted = wanted;
@@ -122,8 +122,8 @@ impl Sample {
 
     /// Applies the changes that the driver would plan automatically. Returns the number of affected groups.
     pub(super) fn plan(&mut self) -> usize {
-        let (mirror, mut layout) = self.seen();
-        self.want(automatic::plan_all(
+        let (mirror, mut layout) = self.mirror_and_layout();
+        self.apply_plan(automatic::plan_all(
             &mirror,
             &mut layout,
             &StepQueue::default(),
@@ -148,15 +148,15 @@ impl Sample {
 
     /// Returns the lowest and the highest number of replicas on any shard of an active node.
     pub(super) fn load_range(&self) -> (usize, usize) {
-        let loads = self.seen().1.loads();
+        let loads = self.mirror_and_layout().1.loads();
         let replicas = || loads.iter().map(|(replicas, _)| *replicas);
         (replicas().min().unwrap(), replicas().max().unwrap())
     }
 
     /// Returns whether any group other than group 0 should have two voters in the same zone.
     pub(super) fn shares_zone(&self) -> bool {
-        let (mirror, layout) = self.seen();
-        let mut voters = mirror.ordinary().map(|it| &it.wanted.members.voters);
+        let (mirror, layout) = self.mirror_and_layout();
+        let mut voters = mirror.user_groups().map(|it| &it.wanted.members.voters);
         voters.any(|all| all.iter().any(|it| layout.neighbour_count(*it, all) > 0))
     }
 }

@@ -108,7 +108,7 @@ pub(super) struct StepQueue {
 
 /// Returns the step that a group needs, as a value for [`ActiveStep::at`]: `Some(Some(index))` for a change of members,
 /// `Some(None)` for a query step, and `None` if the group needs no step.
-fn need_of(mirror: &PlacementMirror, placement: &Placement) -> Option<Option<Index>> {
+fn needed_step(mirror: &PlacementMirror, placement: &Placement) -> Option<Option<Index>> {
     if !mirror.is_confirmed(placement) {
         return Some(None);
     }
@@ -158,7 +158,7 @@ impl StepQueue {
     /// Rebuilds the queues from the groups that need a step and can currently carry it out. Groups that were stuck go
     /// last.
     pub(super) fn rebuild_queues(&mut self, mirror: &PlacementMirror, layout: &Layout) {
-        let is_due = |it: &Placement| match need_of(mirror, it) {
+        let is_due = |it: &Placement| match needed_step(mirror, it) {
             Some(Some(_)) if it.group != GroupId::SYSTEM => {
                 // A joining node creates other replicas only after it has its replica of group 0.
                 let is_joining = |node| layout.state(node) == Some(NodeState::Joining);
@@ -199,7 +199,7 @@ impl StepQueue {
                 self.is_changed = true;
                 again.push(placement);
             }
-            !is_stuck && need_of(mirror, placement) == Some(active_step.at)
+            !is_stuck && needed_step(mirror, placement) == Some(active_step.at)
         });
         again.into_iter().for_each(|it| self.queue(it));
     }
@@ -226,7 +226,8 @@ impl StepQueue {
             let placement = mirror
                 .get(group)
                 .filter(|_| !self.active.contains_key(&group));
-            if let Some((placement, at)) = placement.and_then(|it| Some((it, need_of(mirror, it)?)))
+            if let Some((placement, at)) =
+                placement.and_then(|it| Some((it, needed_step(mirror, it)?)))
             {
                 let mut nodes = nodes_of(placement);
                 nodes.retain(|_| group != GroupId::SYSTEM);
@@ -288,7 +289,7 @@ impl StepQueue {
         if is_new && is_early {
             active_step.sent_tick = None;
         }
-        let is_due = is_new && !is_early && need_of(mirror, placement) == Some(active_step.at);
+        let is_due = is_new && !is_early && needed_step(mirror, placement) == Some(active_step.at);
         is_due.then(|| {
             active_step.sent_tick = Some(tick);
             active_step.step(mirror, placement)
@@ -403,7 +404,7 @@ impl ActiveStep {
 
 impl PlacementDriver {
     /// Ends outdated and stuck steps, starts steps for waiting groups, and sends the steps that are due.
-    pub(super) fn hand_out_steps<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn dispatch_steps<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (steps, tick) = (&mut self.steps, context.alarms.tick());
         if steps.is_idle() {
             return;
@@ -426,9 +427,9 @@ mod tests {
     fn a_learner_that_answers_is_stuck_until_it_fills() {
         let mut sample = Sample::new(4, 1);
         sample.add(&nodes(&[1, 2, 3]));
-        sample.put(3, NodeState::Leaving);
+        sample.set_state(3, NodeState::Leaving);
         sample.plan();
-        let ((mirror, layout), mut steps) = (sample.seen(), StepQueue::default());
+        let ((mirror, layout), mut steps) = (sample.mirror_and_layout(), StepQueue::default());
         steps.rebuild_queues(&mirror, &layout);
         let mut report = Report::default();
         (report.group, report.learners) = (GroupId::new(1), vec![Filling::default()]);
@@ -459,7 +460,7 @@ mod tests {
         for placement in &mut sample.placements[1..] {
             placement.wanted.made_for = None;
         }
-        let ((mirror, layout), mut steps) = (sample.seen(), StepQueue::default());
+        let ((mirror, layout), mut steps) = (sample.mirror_and_layout(), StepQueue::default());
         steps.rebuild_queues(&mirror, &layout);
         (0..10).for_each(|tick| steps.start(&mirror, tick));
         assert_eq!(steps.active.len(), QUERY_STEPS_MAX);

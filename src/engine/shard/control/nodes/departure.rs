@@ -34,12 +34,12 @@ const SHEDDING_PAUSE_TICKS_MAX: u64 = 3_000;
 pub(crate) struct Departure {
     /// The last report of each shard: the revision of the node table that the shard had, and its number of replicas.
     /// Only shard 0 collects these.
-    held: BTreeMap<ShardId, (Revision, u32)>,
+    replica_counts: BTreeMap<ShardId, (Revision, u32)>,
     /// Whether the node was draining or leaving at the last check.
     was_shedding: bool,
     /// For each group whose leadership was transferred: the earliest tick for another transfer, and the length of that
     /// pause.
-    handed_over: BTreeMap<GroupId, (u64, u64)>,
+    transfer_backoffs: BTreeMap<GroupId, (u64, u64)>,
 }
 
 impl Departure {
@@ -48,7 +48,7 @@ impl Departure {
     ///
     /// `has_invited` says that the shard is creating a replica at the invitation of a group's leader. That replica
     /// counts as remaining.
-    pub(crate) fn follow_own_row<S: Environment>(
+    pub(crate) fn drain_or_leave<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
@@ -64,10 +64,10 @@ impl Departure {
         }
         match is_shedding {
             true => self.shed_leaderships(groups, context),
-            false => self.handed_over.clear(),
+            false => self.transfer_backoffs.clear(),
         }
         if context.is_leaving() {
-            self.report_held(groups, context, nodes, repairs, has_invited);
+            self.report_replicas(groups, context, nodes, repairs, has_invited);
         }
     }
 
@@ -81,14 +81,14 @@ impl Departure {
         context: &mut ShardContext<S>,
     ) {
         let tick = context.alarms.tick();
-        self.handed_over
+        self.transfer_backoffs
             .retain(|_, (next_tick, _)| tick < *next_tick + SHEDDING_PAUSE_TICKS_MAX);
         for group in groups.values_mut().filter(|group| group.is_leading()) {
             let voters = group.replica.configuration().voters.iter();
             let successors = voters.filter(|voter| !context.nodes.is_shedding(voter.node));
             let successors: Vec<_> = successors.map(|voter| voter.number).collect();
             let (next_tick, pause_ticks) = self
-                .handed_over
+                .transfer_backoffs
                 .get(&group.id())
                 .copied()
                 .unwrap_or_default();
@@ -101,13 +101,13 @@ impl Departure {
             if group.replica.is_transferring() {
                 let pause_ticks =
                     (4 * pause_ticks).clamp(SHEDDING_PAUSE_TICKS_MIN, SHEDDING_PAUSE_TICKS_MAX);
-                self.handed_over
+                self.transfer_backoffs
                     .insert(group.id(), (tick + pause_ticks, pause_ticks));
             }
         }
     }
 
-    fn report_held<S: Environment>(
+    fn report_replicas<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &mut ShardContext<S>,
@@ -125,7 +125,7 @@ impl Departure {
             let message = SiblingMessage(SiblingPayload::ReplicasHeld { revision, count });
             return context.send_sibling(ShardId::FIRST, message);
         }
-        self.on_held(ShardId::FIRST, revision.clone(), count);
+        self.on_replica_count(ShardId::FIRST, revision.clone(), count);
         // Report only once the node table is on disk, so that the node keeps refusing invitations after a restart.
         if self.held_count(context) == Some(0) && nodes.is_durable() {
             send_to_first_shards(context, &NodeWord::Empty(revision).frame());
@@ -133,15 +133,15 @@ impl Departure {
     }
 
     /// Records a shard's report that it has `count` replicas left. `revision` is that of the shard's node table.
-    pub(crate) fn on_held(&mut self, shard: ShardId, revision: Revision, count: u32) {
-        self.held.insert(shard, (revision, count));
+    pub(crate) fn on_replica_count(&mut self, shard: ShardId, revision: Revision, count: u32) {
+        self.replica_counts.insert(shard, (revision, count));
     }
 
     /// Returns the number of replicas on all shards, not counting group 0. Returns `None` unless every shard has
     /// reported for the current revision of the node table.
     pub(super) fn held_count<S: Environment>(&self, context: &ShardContext<S>) -> Option<u32> {
         let mut counts = (0..context.facts.shard_count).map(|shard| {
-            let (revision, count) = self.held.get(&ShardId::new(shard))?;
+            let (revision, count) = self.replica_counts.get(&ShardId::new(shard))?;
             (*revision == context.nodes.revision).then_some(*count)
         });
         counts.try_fold(0_u32, |sum, count| Some(sum.saturating_add(count?)))

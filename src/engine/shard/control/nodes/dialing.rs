@@ -54,7 +54,7 @@ impl<D: Disk> NodeTableCopy<D> {
             own.map(|own| own.address.clone())
         };
         let address = own(&nodes).filter(|now| own(&context.nodes).as_ref() != Some(now));
-        if let Some(text) = address.and_then(|address| context.facts.listens_elsewhere(&address)) {
+        if let Some(text) = address.and_then(|address| context.facts.address_warning(&address)) {
             context.notices.push(Notice::of_other_address(text));
         }
         context.notify_siblings(|| SiblingPayload::Membership {
@@ -72,7 +72,7 @@ impl<D: Disk> NodeTableCopy<D> {
         manifest: &Manifest<D>,
         repairs: &Repairs,
     ) -> Option<NodeTable> {
-        let mut table = match self.is_in_force() {
+        let mut table = match self.has_table() {
             true => self.kept.table.clone(),
             false => self.table_from_replacements(system, manifest, repairs)?,
         };
@@ -92,7 +92,7 @@ impl<D: Disk> NodeTableCopy<D> {
     ) -> Option<NodeTable> {
         let mut nodes = match system.ask(&Directory) {
             Ok(directory) => directory.nodes,
-            Err(_) => MapNode::all_of(&genesis_found(system, manifest, repairs)?),
+            Err(_) => MapNode::all_of(&find_genesis(system, manifest, repairs)?),
         };
         for placed in self.known_replacements(system, manifest) {
             let mut known = nodes.iter_mut();
@@ -111,7 +111,7 @@ impl<D: Disk> NodeTableCopy<D> {
         context: &ShardContext<S>,
         table: NodeTable,
     ) -> NodeStates {
-        let is_member = self.own_end(context).is_none();
+        let is_member = self.gone_reason(context).is_none();
         let mut given_up = moves::given_up(&table);
         given_up.retain(|_| is_member);
         let NodeTable {
@@ -133,7 +133,7 @@ impl<D: Disk> NodeTableCopy<D> {
 
 /// Returns the genesis with which group 0 was created. The genesis is available even if the local replica of group 0 is
 /// damaged or stopped. So the other groups can find their peers before that replica is repaired.
-fn genesis_found<S: Environment>(
+fn find_genesis<S: Environment>(
     system: &SystemGroup<'_, S>,
     manifest: &Manifest<S::Disk>,
     repairs: &Repairs,

@@ -29,7 +29,7 @@ impl<D: Disk> NodeTableCopy<D> {
         let applied = group.map_or(Index::ZERO, |group| group.machine.host.applied_index());
         if system.context.rules() < Rules::HEALING
             || applied < manifest.current().created_up_to
-            || self.is_in_force()
+            || self.has_table()
         {
             return;
         }
@@ -40,7 +40,7 @@ impl<D: Disk> NodeTableCopy<D> {
         if kept != replacements && kept.iter().all(|placed| placed.since <= applied) {
             manifest.set_replacements(postcard::to_allocvec(&replacements).ok());
         }
-        self.follow_replacements(system, manifest, repairs, replacements);
+        self.merge_replacements(system, manifest, repairs, replacements);
     }
 
     /// Returns all known replacements, oldest first. A replacement from the manifest is included until the local
@@ -71,7 +71,7 @@ impl<D: Disk> NodeTableCopy<D> {
         if let Ok(replacements) = peer::places(body)
             && system.context.facts.shard == ShardId::FIRST
         {
-            self.follow_replacements(system, manifest, repairs, replacements);
+            self.merge_replacements(system, manifest, repairs, replacements);
         }
     }
 
@@ -90,7 +90,7 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 
     /// Keeps the newest replacement of each node, and updates the peers if any has changed.
-    fn follow_replacements<S: Environment<Disk = D>>(
+    fn merge_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,

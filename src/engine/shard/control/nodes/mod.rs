@@ -51,7 +51,7 @@ use std::path::Path;
 
 pub(crate) use departure::{Departure, on_node_empty};
 pub(crate) use dialing::on_membership;
-pub(crate) use moves::{is_suspect, node_locations, recovered_copy};
+pub(crate) use moves::{find_copied_node, is_suspect, node_locations};
 pub(crate) use replacement::{JoinOutcome, replace_directory};
 pub(crate) use requests::change_nodes;
 
@@ -110,7 +110,7 @@ impl<D: Disk> NodeTableCopy<D> {
 
     /// Returns whether the copy has a table. Without one, the nodes are derived from the cluster's initial
     /// configuration and from `replacements`.
-    pub(super) fn is_in_force(&self) -> bool {
+    pub(super) fn has_table(&self) -> bool {
         !self.kept.table.rows.is_empty()
     }
 
@@ -171,10 +171,10 @@ impl<D: Disk> NodeTableCopy<D> {
         table: NodeTable,
     ) {
         // A node that is gone stays gone, even if a later recovery of group 0 forgets that.
-        if self.own_end(system.context).is_some() {
+        if self.gone_reason(system.context).is_some() {
             return;
         }
-        let before = match self.is_in_force() {
+        let before = match self.has_table() {
             true => &self.kept.table.rows,
             false => &system.context.nodes.rows,
         };
@@ -184,7 +184,7 @@ impl<D: Disk> NodeTableCopy<D> {
         let kept = &mut self.kept;
         kept.adopt(table);
         kept.end_if_forgotten(system.context.facts.incarnation, promised);
-        let frame = self.introduction(system.context);
+        let frame = self.table_frame(system.context);
         send_to_first_shards(system.context, &frame);
         self.on_changed(system, manifest, repairs);
     }
@@ -208,7 +208,7 @@ impl<D: Disk> NodeTableCopy<D> {
         context: &mut ShardContext<S>,
         to: PeerId,
     ) {
-        let frame = self.introduction(context);
+        let frame = self.table_frame(context);
         send_to_first_shard(context, to, &frame);
         if context.facts.shard == ShardId::FIRST {
             let frame = NodeWord::Machines(context.machine_offers()).frame();
@@ -217,13 +217,13 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 
     /// Returns the reason why this node is gone from the cluster, or `None` if it is not gone.
-    fn own_end<S: Environment<Disk = D>>(&self, context: &ShardContext<S>) -> Option<NodeEnd> {
+    fn gone_reason<S: Environment<Disk = D>>(&self, context: &ShardContext<S>) -> Option<NodeEnd> {
         self.kept.end_of(context.facts.incarnation)
     }
 
     /// Stops the shard with an error if the copy marks this node as gone. Called at startup.
-    pub(crate) fn end_if_gone<S: Environment<Disk = D>>(&self, context: &mut ShardContext<S>) {
-        if let Some(end) = self.own_end(context) {
+    pub(crate) fn stop_if_gone<S: Environment<Disk = D>>(&self, context: &mut ShardContext<S>) {
+        if let Some(end) = self.gone_reason(context) {
             context.fail(ShardError::Gone(end));
         }
     }
@@ -264,7 +264,7 @@ impl<D: Disk> NodeTableCopy<D> {
             Err(error) if is_disk_full(&error) => self.is_unwritten = true,
             Err(error) => return context.fail(error.into()),
         }
-        match self.own_end(context) {
+        match self.gone_reason(context) {
             Some(NodeEnd::Left) => context.fail(ShardError::Left),
             Some(end) => context.fail(ShardError::Gone(end)),
             None => {}
@@ -293,11 +293,11 @@ impl<D: Disk> NodeTableCopy<D> {
     /// Returns a frame with this node's table. The frame is sent to peers. It is also sent to a node of this cluster
     /// when the connection with that node is refused, by either side. The result is empty if the copy has no table, or
     /// if this is not shard 0.
-    pub(crate) fn introduction<S: Environment<Disk = D>>(
+    pub(crate) fn table_frame<S: Environment<Disk = D>>(
         &self,
         context: &ShardContext<S>,
     ) -> Vec<u8> {
-        if context.facts.shard != ShardId::FIRST || !self.is_in_force() {
+        if context.facts.shard != ShardId::FIRST || !self.has_table() {
             return Vec::new();
         }
         NodeWord::Table(self.kept.table.clone()).frame()
@@ -323,7 +323,7 @@ pub(super) fn send_to_first_shards<S: Environment>(context: &mut ShardContext<S>
 }
 
 fn send_to_first_shard<S: Environment>(context: &mut ShardContext<S>, to: PeerId, frame: &[u8]) {
-    let understands = context.peers.offer_of(to.node) >= Some(Rules::MEMBERS);
+    let understands = context.peers.newest_rules_of(to.node) >= Some(Rules::MEMBERS);
     if to.shard == ShardId::FIRST && understands && !frame.is_empty() {
         context.outbox.send_peer(to, frame);
     }

@@ -13,7 +13,7 @@
 //!   directory has a lower count, and is refused.
 //! * `node_locations` lists the addresses that the network layer *probes*: it connects only to find out which process
 //!   answers there.
-//! * `recovered_copy` and `is_suspect` recognise messages from a copy that was recovered by force.
+//! * `find_copied_node` and `is_suspect` recognise messages from a copy that was recovered by force.
 
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeTableCopy;
@@ -117,7 +117,7 @@ impl<D: Disk> NodeTableCopy<D> {
     ) -> Result<Option<MoveCounts>, Refusal> {
         // The node could still be rolled back to an older binary. That binary would not send its count, and would be
         // refused forever.
-        if !system.context.format.knows(Rules::TRUST) {
+        if !system.context.format.covers(Rules::TRUST) {
             return Ok(None);
         }
         let (own, boot_id) = (
@@ -172,7 +172,7 @@ impl<D: Disk> NodeTableCopy<D> {
 ///
 /// A recovery continues from the log of one node, its *keeper*. A real keeper that is in contact with this node would
 /// have sent the new table itself. So if the keeper was heard recently, the recovery must have used a copy.
-pub(crate) fn recovered_copy<S: Environment>(
+pub(crate) fn find_copied_node<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,
 ) -> Option<NodeId> {

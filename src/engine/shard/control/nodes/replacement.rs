@@ -65,7 +65,7 @@ impl<D: Disk> NodeTableCopy<D> {
             if (cluster, node) != (welcome.cluster, welcome.node) {
                 return JoinOutcome::Answered(NodeReplaced::OtherCluster { cluster, name });
             }
-            if system.replica().is_none() && !self.is_in_force() {
+            if system.replica().is_none() && !self.has_table() {
                 // The node has restarted since it joined, and has lost the addresses of its peers. Take them from the
                 // request.
                 let rows = welcome.nodes.iter().map(NodeRow::from).collect();
@@ -143,7 +143,9 @@ pub(crate) fn replace_directory<S: Environment>(
         return Ok(NodeReplaced::NoSuchNode);
     }
     // A node that is still connected is not lost, so the operator has named it by mistake.
-    if new.node == manifest.current().node || system.context.peers.offer_of(new.node).is_some() {
+    if new.node == manifest.current().node
+        || system.context.peers.newest_rules_of(new.node).is_some()
+    {
         return Ok(NodeReplaced::Connected);
     }
     system.propose(None, &PlaceChange { lost, new })?;

@@ -62,7 +62,8 @@ impl<D: Disk> NodeTableCopy<D> {
         let table = self
             .dialed_table(system, manifest, repairs)
             .ok_or(Refusal::NotFormed)?;
-        if system.context.rules() < Rules::MEMBERS && !system.context.format.knows(Rules::MEMBERS) {
+        if system.context.rules() < Rules::MEMBERS && !system.context.format.covers(Rules::MEMBERS)
+        {
             return Ok(Err(NodeRefusal::RulesNeeded));
         }
         if let Some(error) =

@@ -25,7 +25,7 @@ pub(crate) fn plan_restart<S: Environment>(
     promise: &mut PromisedBallot,
     RecoveryRestart(run, id): RecoveryRestart,
 ) -> Result<Result<NewReplica, RecoveryAnswer>, Refusal> {
-    if let Some(greater) = promise.greater_ballot(system.context, run)? {
+    if let Some(greater) = promise.observe_run(system.context, run)? {
         return Ok(Err(RecoveryAnswer::Outvoted(greater)));
     }
     if system.context.rules() < Rules::MEMBERS {

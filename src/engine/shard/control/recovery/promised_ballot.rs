@@ -43,10 +43,10 @@ impl PromisedBallot {
         manifest: &mut Manifest<S::Disk>,
         request: RecoveryPromise,
     ) -> Result<Ballot, Refusal> {
-        self.greater_ballot(system.context, request.0)?;
+        self.observe_run(system.context, request.0)?;
         let promised = self.ballot;
         if manifest.current().promised_ballot == promised
-            || !system.context.format.knows(Rules::MEMBERS)
+            || !system.context.format.covers(Rules::MEMBERS)
         {
             return Ok(promised);
         }
@@ -60,7 +60,7 @@ impl PromisedBallot {
     ///
     /// # Errors
     /// Returns `NotFormed` if the run is for another cluster.
-    pub(crate) fn greater_ballot<S: Environment>(
+    pub(crate) fn observe_run<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         run: Run,

@@ -17,18 +17,18 @@ use margay_types::{Ballot, Index, Stamp};
 /// Whether the manifest matches the history of this node's replica of group 0.
 pub(crate) enum SystemHistory {
     /// The manifest needs no rollback.
-    Followed,
+    Current,
     /// The manifest belongs to another history, and cannot be rewritten yet.
     Waiting,
     /// A write has started that rolls the manifest back to this index. Anything that the node has learned from later
     /// entries is invalid.
-    GoingBack(Index),
+    RollingBack(Index),
 }
 
 impl SystemHistory {
     /// Compares the history in the manifest with that of the local replica of group 0, and starts the rollback if they
     /// differ. The rollback waits while `is_creating` is set, which means that replicas are still being created.
-    pub(crate) fn follow<S: Environment>(
+    pub(crate) fn reconcile<S: Environment>(
         system: &SystemGroup<'_, S>,
         manifest: &mut Manifest<S::Disk>,
         is_creating: bool,
@@ -38,7 +38,7 @@ impl SystemHistory {
             .replica()
             .filter(|it| it.history_number() != recorded)
         else {
-            return Self::Followed;
+            return Self::Current;
         };
         let history = group.applied_revision().history;
         if !group.belongs_to(&history) || is_creating || !manifest.can_write() {
@@ -84,6 +84,6 @@ impl SystemHistory {
                 manifest.created_stamp = Stamp::new(0);
             }
         });
-        Self::GoingBack(shared)
+        Self::RollingBack(shared)
     }
 }

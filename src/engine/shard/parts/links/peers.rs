@@ -115,7 +115,7 @@ impl Peers {
     }
 
     /// Returns the newest rules (cluster version) that a node supports, or `None` if the node is not connected.
-    pub(crate) fn offer_of(&self, node: NodeId) -> Option<Rules> {
+    pub(crate) fn newest_rules_of(&self, node: NodeId) -> Option<Rules> {
         let is_up = self.links.iter().any(|(peer, _)| peer.node == node);
         let found = self.offers.iter().find(|(known, _)| *known == node);
         // A node that has reported no version is assumed to support the same versions as this binary.
@@ -141,7 +141,7 @@ impl Peers {
     /// Called when the connection to the peer has closed. Drops the messages that were collected for it.
     pub(crate) fn on_down(&mut self, peer: PeerId) {
         self.links.retain(|(known, _)| *known != peer);
-        self.count_full();
+        self.update_full_count();
     }
 
     /// Records that a connection to the node was lost at `tick`.
@@ -180,10 +180,10 @@ impl Peers {
         if let Some(link) = self.link_mut(peer) {
             link.has_space = Some(has_space);
         }
-        self.count_full();
+        self.update_full_count();
     }
 
-    fn count_full(&mut self) {
+    fn update_full_count(&mut self) {
         let links = self.links.iter();
         self.full_count = links
             .filter(|(_, link)| link.has_space == Some(false))
@@ -191,7 +191,7 @@ impl Peers {
     }
 
     /// Returns whether any connected peer has reported that it accepts commands.
-    pub(crate) fn is_any_free(&self) -> bool {
+    pub(crate) fn has_any_space(&self) -> bool {
         let mut links = self.links.iter();
         links.any(|(_, link)| link.has_space == Some(true))
     }

@@ -12,7 +12,7 @@ pub struct Principal {
     pub id: PrincipalId,
     /// Whether the principal is exempt from role checks, because it is a node of this cluster, or because the settings
     /// name it as an administrator.
-    pub is_unlimited: bool,
+    pub skips_role_checks: bool,
 }
 
 impl Principal {
@@ -22,7 +22,7 @@ impl Principal {
         Self {
             name,
             id,
-            is_unlimited: false,
+            skips_role_checks: false,
         }
     }
 }
@@ -38,7 +38,7 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// Returns the principal if its roles must be checked.
-    pub(crate) fn limited(&self) -> Option<&Principal> {
-        self.principal.as_ref().filter(|it| !it.is_unlimited)
+    pub(crate) fn principal_to_check(&self) -> Option<&Principal> {
+        self.principal.as_ref().filter(|it| !it.skips_role_checks)
     }
 }

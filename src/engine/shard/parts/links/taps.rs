@@ -36,12 +36,12 @@ impl ResponseTaps {
     #[inline]
     pub(super) fn observe(&mut self, connection: ConnectionId, frame: &[u8]) {
         if !self.0.is_empty() {
-            self.copy(connection, frame);
+            self.copy_responses(connection, frame);
         }
     }
 
     #[cold]
-    fn copy(&mut self, connection: ConnectionId, frame: &[u8]) {
+    fn copy_responses(&mut self, connection: ConnectionId, frame: &[u8]) {
         if self
             .0
             .range((connection, 0)..=(connection, u64::MAX))

@@ -134,12 +134,12 @@ impl Attachments {
     /// Removes all attachments of a group whose replica on this shard has ended. Its clients must attach their sessions
     /// again.
     pub(crate) fn on_replica_ended(&mut self, group: GroupId) {
-        self.keep_open(group, |_| false);
+        self.retain_sessions(group, |_| false);
     }
 
     /// Removes the attachments of the group's sessions for which `is_open` returns false. Called when the state of the
     /// group's replica is replaced.
-    pub(crate) fn keep_open(&mut self, group: GroupId, is_open: impl Fn(SessionId) -> bool) {
+    pub(crate) fn retain_sessions(&mut self, group: GroupId, is_open: impl Fn(SessionId) -> bool) {
         let connection = |shard, number| ConnectionId { shard, number };
         let first = (group, SessionId::new(0), connection(ShardId::FIRST, 0));
         let last = (

@@ -16,13 +16,13 @@ pub(crate) struct Origins {
 impl Origins {
     pub(crate) fn on_open(&mut self, connection: ConnectionId, origin: Origin) {
         self.on_closed(connection);
-        self.limited_count += usize::from(origin.limited().is_some());
+        self.limited_count += usize::from(origin.principal_to_check().is_some());
         self.all.insert(connection, origin);
     }
 
     pub(crate) fn on_closed(&mut self, connection: ConnectionId) {
         let origin = self.all.remove(&connection).unwrap_or_default();
-        self.limited_count -= usize::from(origin.limited().is_some());
+        self.limited_count -= usize::from(origin.principal_to_check().is_some());
     }
 
     pub(crate) fn get(&self, connection: ConnectionId) -> Option<&Origin> {
@@ -30,7 +30,7 @@ impl Origins {
     }
 
     /// Returns the remote `host:port` of the connection.
-    pub(crate) fn of(&self, connection: ConnectionId) -> Option<&str> {
+    pub(crate) fn address_of(&self, connection: ConnectionId) -> Option<&str> {
         self.get(connection).map(|it| it.address.as_str())
     }
 
@@ -46,6 +46,6 @@ impl Origins {
 
     pub(crate) fn limited(&self) -> impl Iterator<Item = (ConnectionId, &Principal)> {
         let all = self.all.iter();
-        all.filter_map(|(connection, origin)| Some((*connection, origin.limited()?)))
+        all.filter_map(|(connection, origin)| Some((*connection, origin.principal_to_check()?)))
     }
 }

@@ -24,7 +24,7 @@ impl Responses {
     }
 
     /// Takes back the buffer from `take_output` for reuse, unless an oversized output has enlarged it.
-    pub(crate) fn keep_output(&mut self, mut output: Vec<u8>) {
+    pub(crate) fn recycle_output(&mut self, mut output: Vec<u8>) {
         if output.len() <= OUTPUT_BYTES_MAX {
             output.clear();
             self.output = output;
@@ -32,7 +32,7 @@ impl Responses {
     }
 
     /// Answers a request with success and its output.
-    pub(crate) fn done(
+    pub(crate) fn send_done(
         &mut self,
         to: Requester,
         head: ResponseHead,
@@ -57,7 +57,7 @@ impl Responses {
     }
 
     /// Answers a request with a refusal.
-    pub(crate) fn refused(
+    pub(crate) fn send_refusal(
         &mut self,
         to: Requester,
         head: ResponseHead,

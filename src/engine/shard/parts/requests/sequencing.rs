@@ -76,7 +76,7 @@ struct SessionCounter {
 }
 
 impl SessionCounter {
-    fn before(next: SequenceNumber) -> Self {
+    fn starting_at(next: SequenceNumber) -> Self {
         Self {
             next,
             largest: OutputBound::default(),
@@ -139,7 +139,7 @@ impl Sequencing {
         sequence: SequenceNumber,
         applied_last: impl Fn() -> Option<SequenceNumber>,
     ) -> Option<SequencePosition> {
-        let unknown = || Some(SessionCounter::before(applied_last()?.next()));
+        let unknown = || Some(SessionCounter::starting_at(applied_last()?.next()));
         let counter = self.counter(session, unknown)?;
         if sequence > counter.next {
             counter.next = counter.next.max(applied_last()?.next());
@@ -172,7 +172,7 @@ impl Sequencing {
         output_bytes_max: u64,
     ) {
         let next = sequence.next();
-        if let Some(counter) = self.counter(session, || Some(SessionCounter::before(next))) {
+        if let Some(counter) = self.counter(session, || Some(SessionCounter::starting_at(next))) {
             counter.next = counter.next.max(next);
             counter.largest.count(output_bytes_max);
         }

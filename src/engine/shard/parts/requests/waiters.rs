@@ -37,13 +37,13 @@ pub(crate) struct Waiters {
     appended_bytes: usize,
     /// The attached retries of each command, each with the digest of the command that the retry carried.
     retries: BTreeMap<CommandId, Vec<(Requester, CommandDigest)>>,
-    attached_count: usize,
+    retry_count: usize,
 }
 
 impl Waiters {
     /// Returns the number of waiting requests, including attached retries.
     pub(crate) fn count(&self) -> usize {
-        self.appended.len() + self.attached_count
+        self.appended.len() + self.retry_count
     }
 
     /// Returns the session of each command that has attached retries.
@@ -99,7 +99,7 @@ impl Waiters {
             .entry(id)
             .or_default()
             .push((requester, digest));
-        self.attached_count += 1;
+        self.retry_count += 1;
     }
 
     /// Removes and returns the request that waits for the entry at `index`. Any requests for earlier entries got no
@@ -125,17 +125,17 @@ impl Waiters {
     }
 
     /// Removes and returns the retries that are attached to this command.
-    pub(crate) fn take_attached(&mut self, id: CommandId) -> Vec<(Requester, CommandDigest)> {
+    pub(crate) fn take_retries(&mut self, id: CommandId) -> Vec<(Requester, CommandDigest)> {
         if self.retries.is_empty() {
             return Vec::new();
         }
         let taken = self.retries.remove(&id).unwrap_or_default();
-        self.attached_count -= taken.len();
+        self.retry_count -= taken.len();
         taken
     }
 
     /// Removes and returns the retries that are attached to any command of a session.
-    pub(crate) fn take_attached_of(&mut self, session: SessionId) -> Vec<Requester> {
+    pub(crate) fn take_retries_of(&mut self, session: SessionId) -> Vec<Requester> {
         let (first, last) = (SequenceNumber::new(0), SequenceNumber::new(u64::MAX));
         let of_session = (session, first)..=(session, last);
         let taken = self.retries.extract_if(of_session, |_, _| true);
@@ -143,7 +143,7 @@ impl Waiters {
             .flat_map(|(_, waiting)| waiting)
             .map(|(to, _)| to)
             .collect();
-        self.attached_count -= taken.len();
+        self.retry_count -= taken.len();
         taken
     }
 
@@ -158,7 +158,7 @@ impl Waiters {
         for (_, retries) in std::mem::take(&mut self.retries) {
             all.extend(retries.into_iter().map(|(to, _)| to));
         }
-        self.attached_count = 0;
+        self.retry_count = 0;
         all
     }
 }
@@ -221,7 +221,7 @@ mod tests {
         waiters.add_retry(id(9, 3), requester(2), CommandDigest::UNKNOWN);
         waiters.add_retry(id(9, 7), requester(3), CommandDigest::UNKNOWN);
         waiters.add_retry(id(10, 1), requester(4), CommandDigest::UNKNOWN);
-        let taken = waiters.take_attached_of(SessionId::new(9));
+        let taken = waiters.take_retries_of(SessionId::new(9));
         assert_eq!(taken, [requester(2), requester(3)]);
         assert_eq!(waiters.count(), 2);
     }
@@ -233,7 +233,7 @@ mod tests {
         waiters.add_retry(id, requester(1), CommandDigest::UNKNOWN);
         waiters.add_retry(id, requester(2), CommandDigest::UNKNOWN);
         assert_eq!(
-            waiters.take_attached(id),
+            waiters.take_retries(id),
             [requester(1), requester(2)].map(|to| (to, CommandDigest::UNKNOWN))
         );
         assert_eq!(waiters.count(), 0);

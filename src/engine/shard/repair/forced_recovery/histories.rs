@@ -173,7 +173,7 @@ impl OtherHistories {
     /// Decides from the histories whether the replica `invited` may replace the local replica. `inviter` is the node
     /// whose leader has sent the invitation. The invitation may also reveal a rival, or that the group has removed the
     /// local replica. Either is recorded.
-    pub(crate) fn succession_of<S: Environment>(
+    pub(crate) fn check_invitation<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &mut ShardContext<S>,
@@ -182,7 +182,7 @@ impl OtherHistories {
         invited: &NewReplica,
     ) -> Succession {
         let (id, number) = (invited.group(), invited.created().recovery_number);
-        if History::number_of(number) == 0 && self.note_rival(groups, context, inviter, id, number)
+        if History::number_of(number) == 0 && self.check_rival(groups, context, inviter, id, number)
         {
             return Succession::Barred;
         }
@@ -214,7 +214,7 @@ impl OtherHistories {
     /// Returns whether the invitation must be refused. That is the case if the node is a rival, because neither side
     /// may then delete the other's replica. It is also the case if the node has had fewer recoveries than the local
     /// replica.
-    fn note_rival<S: Environment>(
+    fn check_rival<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &mut ShardContext<S>,
@@ -368,7 +368,7 @@ fn is_split_and_abandoned<S: Environment>(
             && group.replica.leader().is_none()
             && group.recovery_number() == recovery_number
     });
-    is_abandoned && context.format.knows(Rules::MEMBERS)
+    is_abandoned && context.format.covers(Rules::MEMBERS)
 }
 
 /// Says whether the histories allow an invited replica to replace the node's existing replica.

@@ -98,7 +98,7 @@ fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
         greatest: greatest_number(configuration, replica.number()),
         reason: Notice::of_standing(group.id(), replica, None).map(|notice| notice.text),
     });
-    if replica.lacks_first_state()
+    if replica.lacks_first_snapshot()
         && group
             .identity
             .description()

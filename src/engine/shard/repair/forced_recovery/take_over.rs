@@ -159,7 +159,7 @@ impl TakeOvers {
         if replicas.context.cluster.is_zero() {
             return Err(Refusal::NotFormed);
         }
-        if !replicas.context.format.knows(Rules::HEALING) {
+        if !replicas.context.format.covers(Rules::HEALING) {
             return Ok(ReplicaRecovered::RulesNeeded(Rules::HEALING));
         }
         let Some(survivor) = survivor_of(replicas, self, histories, id).filter(|it| !it.is_unknown)
@@ -234,7 +234,7 @@ impl TakeOvers {
         });
         let answer = match step {
             RecoverStep::Look => ReplicaRecovered::Found(remains.clone()),
-            _ if !replicas.context.format.knows(Rules::HEALING) => {
+            _ if !replicas.context.format.covers(Rules::HEALING) => {
                 ReplicaRecovered::RulesNeeded(Rules::HEALING)
             }
             _ if survivor.is_unknown => ReplicaRecovered::NoReplica,
@@ -317,7 +317,7 @@ impl TakeOvers {
             configuration.is_voter(own) || request.ballot.is_some() && configuration.is_member(own);
         // A replica of a group that is being restored from a backup cannot campaign before it has its state, so its
         // take-over would never finish.
-        if !is_named || group.replica.lacks_first_state() {
+        if !is_named || group.replica.lacks_first_snapshot() {
             return Ok(RecoveryAnswer::Step(ReplicaRecovered::NoVote));
         }
         if !context
@@ -328,7 +328,7 @@ impl TakeOvers {
         }
         let mut history = group.full_history();
         let last = group.entry_at(group.replica.last_index());
-        if context.format.knows(Rules::MEMBERS) {
+        if context.format.covers(Rules::MEMBERS) {
             let random = Random::new(context.facts.seed ^ context.now_ns).next_number();
             let ballot = request.ballot.unwrap_or(Ballot::default().next(random));
             let Some(longer) = history.and_at(ballot, last.term, last.index) else {
@@ -343,8 +343,8 @@ impl TakeOvers {
         }
         group.evict_listeners(context, &Refusal::UnknownAttachment, |_| true);
         context.attachments.on_replica_ended(id);
-        context.notices.push(Notice::of_taking_over(id));
-        let learners = successors(group, context.node, request.greatest);
+        context.notices.push(Notice::of_forced_recovery(id));
+        let learners = new_learners(group, context.node, request.greatest);
         group.step(context, |core, effects| {
             core.take_over(learners, history, effects)
         });
@@ -402,7 +402,7 @@ impl TakeOvers {
 fn may_back_lease<S: Environment>(groups: &Groups, context: &ShardContext<S>, id: GroupId) -> bool {
     match groups.get(&id).filter(|group| !group.is_set_aside()) {
         // The replica may not have counted the latest ticks yet. That only lengthens the wait.
-        Some(group) => group.replica.may_back_lease(),
+        Some(group) => group.replica.may_support_lease(),
         // A damaged replica may have been intact before this process started, so wait one election timeout.
         None => context.alarms.tick() < context.timing.election_ticks(),
     }
@@ -437,7 +437,7 @@ pub(crate) fn stand_aside<S: Environment>(
 }
 
 /// Returns a new member, with an unused replica number, for each other node that has a member of the group.
-fn successors(group: &Group, own: NodeId, greatest: ReplicaNumber) -> Vec<Member> {
+fn new_learners(group: &Group, own: NodeId, greatest: ReplicaNumber) -> Vec<Member> {
     let members: Vec<Member> = group.replica.configuration().members().collect();
     let mut nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();
     nodes.sort_unstable();

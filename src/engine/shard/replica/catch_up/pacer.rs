@@ -177,7 +177,7 @@ impl CatchUpPacer {
 
     /// Queues a catch-up that waits for a time slot. Returns the duration of the timer that the caller must set, or
     /// `None` if a timer is already set.
-    pub(crate) fn wait(&mut self, now_ns: u64, catch_up: CatchUpId) -> Option<Duration> {
+    pub(crate) fn enqueue(&mut self, now_ns: u64, catch_up: CatchUpId) -> Option<Duration> {
         self.waiting.push_back(catch_up);
         self.timer_to_set(now_ns)
     }
@@ -229,7 +229,7 @@ impl<S: Environment> ShardContext<S> {
 
     /// Queues a catch-up until its time slot is due, and sets the pacer's timer if necessary.
     pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
-        let timer_to_set = self.pacer.wait(self.now_ns, catch_up);
+        let timer_to_set = self.pacer.enqueue(self.now_ns, catch_up);
         self.set_timer(timer_to_set);
     }
 
@@ -304,9 +304,9 @@ mod tests {
             to: ReplicaNumber::new(2),
             term: Term::new(1),
         };
-        let timer_to_set = pace.wait(CATCH_UP_BURST_NS, catch_up);
+        let timer_to_set = pace.enqueue(CATCH_UP_BURST_NS, catch_up);
         assert_eq!(timer_to_set, Some(Duration::from_nanos(22_768_000)));
-        assert_eq!(pace.wait(CATCH_UP_BURST_NS, catch_up), None);
+        assert_eq!(pace.enqueue(CATCH_UP_BURST_NS, catch_up), None);
     }
 
     /// Looks at a log whose entries are all committed.

@@ -74,7 +74,7 @@ impl MachineBuilds {
                 group.send_kept(context, leader, &KeptSays::Rebuilds(0));
             }
             if !*is_reading
-                && !group.is_being_refilled()
+                && !group.is_receiving_state()
                 && let Some(chunks) = context.log.read_newest_checkpoint(*id)
             {
                 *is_reading = true;

@@ -43,7 +43,7 @@ impl DecodedState {
 
     /// Returns the rules (the cluster version) that a binary must support to read this checkpoint.
     pub(super) fn rules(&self) -> Rules {
-        match self.header.configuration.1.is_plain() {
+        match self.header.configuration.1.fits_version_1() {
             true => self.host.rules(),
             false => self.host.rules().max(Rules::MEMBERS),
         }

@@ -37,7 +37,7 @@ const URGENT_PAUSE: Duration = Duration::from_millis(1);
 #[derive(Debug, Default)]
 pub(super) struct FlowControl {
     /// Whether the latest piece has yet to be written to the log. The task delivers no further piece while this is set.
-    pub(super) is_full: Cell<bool>,
+    pub(super) is_piece_pending: Cell<bool>,
     /// Whether the pieces must be delivered faster, for example because the group appends quickly, disk space is short,
     /// or another group waits for the encoder.
     pub(super) is_urgent: Cell<bool>,
@@ -135,7 +135,7 @@ impl EncodeJob {
     }
 
     /// Creates the queue for the pieces of an encoder that runs on its own thread.
-    fn queue() -> (Sender<EncodedPiece>, Receiver<EncodedPiece>) {
+    fn piece_channel() -> (Sender<EncodedPiece>, Receiver<EncodedPiece>) {
         channel::bounded(PIECES_WAITING_MAX)
     }
 
@@ -293,7 +293,7 @@ async fn deliver_pieces<D: Disk>(
     job: EncodeJob,
     flow: Rc<FlowControl>,
 ) -> io::Result<()> {
-    let (sender, receiver) = EncodeJob::queue();
+    let (sender, receiver) = EncodeJob::piece_channel();
     let work = Box::new(move || job.run_on_thread(&sender));
     if disk.spawn_blocking(work).await.is_err() {
         let piece = EncodedPiece::Cancelled;
@@ -317,7 +317,7 @@ async fn deliver_pieces<D: Disk>(
         };
         let piece = if flow.is_cancelled.get() {
             EncodedPiece::Cancelled
-        } else if flow.is_full.get() {
+        } else if flow.is_piece_pending.get() {
             disk.pause(pause).await?;
             continue;
         } else {
@@ -331,7 +331,7 @@ async fn deliver_pieces<D: Disk>(
             }
         };
         let is_over = !matches!(piece, EncodedPiece::Bytes(_));
-        flow.is_full.set(true);
+        flow.is_piece_pending.set(true);
         inbox.push(ColdResult::Encoded {
             group,
             replica,
@@ -494,7 +494,7 @@ mod tests {
     }
 
     fn run_on_thread(name: &str) -> Vec<EncodedPiece> {
-        let (sender, receiver) = EncodeJob::queue();
+        let (sender, receiver) = EncodeJob::piece_channel();
         let job = job(name);
         let encoder = thread::spawn(move || job.run_on_thread(&sender));
         let pieces = receiver.into_iter().collect();
@@ -568,7 +568,7 @@ mod tests {
         for is_urgent in [false, true] {
             let mut disk = TestDisk::new();
             disk.is_concurrent = true;
-            disk.shared.set(Some(BackgroundIo::Checkpoint));
+            disk.contended_kind.set(Some(BackgroundIo::Checkpoint));
             let (inbox, flow) = (ColdInbox::default(), Rc::<FlowControl>::default());
             flow.is_urgent.set(is_urgent);
             let (group, replica) = (GroupId::new(1), ReplicaNumber::new(1));
@@ -577,7 +577,7 @@ mod tests {
             let (mut context, mut pieces) = (task::Context::from_waker(Waker::noop()), 0);
             while delivery.as_mut().poll(&mut context).is_pending() {
                 pieces += usize::from(inbox.take().is_some());
-                flow.is_full.set(false);
+                flow.is_piece_pending.set(false);
                 thread::yield_now();
             }
             assert!(pieces > 10, "{pieces} pieces");
@@ -587,7 +587,7 @@ mod tests {
 
     #[test]
     fn an_encoder_whose_pieces_nobody_takes_ends() {
-        let (sender, receiver) = EncodeJob::queue();
+        let (sender, receiver) = EncodeJob::piece_channel();
         let job = job("good");
         let encoder = thread::spawn(move || job.run_on_thread(&sender));
         assert!(matches!(receiver.recv(), Ok(EncodedPiece::Bytes(_))));

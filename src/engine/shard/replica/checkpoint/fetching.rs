@@ -32,7 +32,7 @@ enum FetchPass {
     /// The log has all live entries before `next`.
     Checking { next: Index },
     /// Some live entries before `next` were missing, and have been requested.
-    Asking { next: Index, has_received: bool },
+    Requesting { next: Index, has_received: bool },
     /// All missing entries have been requested. Another pass follows when the responses have arrived or timed out.
     Waiting { has_received: bool },
     /// The log has all live entries, so the state can be installed.
@@ -45,7 +45,7 @@ impl FetchPass {
     /// Returns whether any entries have arrived in this pass, or `None` if the pass has requested none.
     fn has_received(self) -> Option<bool> {
         match self {
-            Self::Asking { has_received, .. } | Self::Waiting { has_received } => {
+            Self::Requesting { has_received, .. } | Self::Waiting { has_received } => {
                 Some(has_received)
             }
             Self::Checking { .. } | Self::Complete => None,
@@ -53,7 +53,7 @@ impl FetchPass {
     }
 
     fn on_received(&mut self) {
-        if let Self::Asking { has_received, .. } | Self::Waiting { has_received } = self {
+        if let Self::Requesting { has_received, .. } | Self::Waiting { has_received } = self {
             *has_received = true;
         }
     }
@@ -65,14 +65,14 @@ pub(super) struct EntryFetch {
     live: LiveSet,
     pass: FetchPass,
     /// Whether requests go to all members instead of only the leader. Set if the previous pass received no entries.
-    asks_all: bool,
+    asks_all_members: bool,
     /// The number of unanswered requests. It is reset to 0 when the latest request times out.
     in_flight: usize,
     /// The time of the latest request.
     asked_ns: u64,
-    /// The time of the latest progress. The arrival of entries counts as progress. Unless `asks_all` is set, so does a
-    /// step of the pass that finds nothing missing.
-    pub(super) advanced_ns: u64,
+    /// The time of the latest progress. The arrival of entries counts as progress. Unless `asks_all_members` is set, so
+    /// does a step of the pass that finds nothing missing.
+    pub(super) progress_ns: u64,
     /// The log batch that contains the most recently written copies.
     pub(super) stored: Sequence,
 }
@@ -86,10 +86,10 @@ impl EntryFetch {
         (live.count() > 0).then(|| Self {
             live: live.clone(),
             pass: FetchPass::BEGINNING,
-            asks_all: false,
+            asks_all_members: false,
             in_flight: 0,
             asked_ns: now_ns,
-            advanced_ns: now_ns,
+            progress_ns: now_ns,
             stored: Sequence(0),
         })
     }
@@ -103,7 +103,7 @@ impl EntryFetch {
     /// first pass.
     pub(super) fn on_all_sent(&mut self, now_ns: u64) {
         self.pass = FetchPass::Waiting { has_received: true };
-        (self.asked_ns, self.advanced_ns) = (now_ns, now_ns);
+        (self.asked_ns, self.progress_ns) = (now_ns, now_ns);
     }
 
     /// Continues the pass at index `first`, and returns the missing entries for one request.
@@ -126,7 +126,7 @@ impl EntryFetch {
             .or((!wanted.is_empty()).then_some(false));
         self.pass = match (next, has_any_arrived) {
             (Some(next), None) => FetchPass::Checking { next },
-            (Some(next), Some(has_received)) => FetchPass::Asking { next, has_received },
+            (Some(next), Some(has_received)) => FetchPass::Requesting { next, has_received },
             (None, Some(has_received)) => FetchPass::Waiting { has_received },
             (None, None) => FetchPass::Complete,
         };
@@ -150,7 +150,7 @@ impl Group {
         else {
             return StepTiming::Never;
         };
-        if now_ns - fetch.advanced_ns > STREAM_TIMEOUT_NS {
+        if now_ns - fetch.progress_ns > STREAM_TIMEOUT_NS {
             // Ignore the leader's offers of a checkpoint for longer than its own timeout. The leader then abandons this
             // transfer, and offers its newest checkpoint.
             self.checkpoints.refill_after_ns = now_ns + STREAM_TIMEOUT_NS + 2 * STREAM_REPEAT_NS;
@@ -165,15 +165,15 @@ impl Group {
             return StepTiming::Later;
         }
         match fetch.pass {
-            FetchPass::Checking { next } | FetchPass::Asking { next, .. } => {
+            FetchPass::Checking { next } | FetchPass::Requesting { next, .. } => {
                 let wanted = fetch.take_wanted(&context.log, group, next);
                 if !wanted.is_empty() {
                     fetch.asked_ns = now_ns;
                     fetch.in_flight += 1;
-                    let member = self.replica.leader().filter(|_| !fetch.asks_all);
+                    let member = self.replica.leader().filter(|_| !fetch.asks_all_members);
                     self.ask_for_kept(context, member, &wanted);
-                } else if !fetch.asks_all {
-                    fetch.advanced_ns = now_ns;
+                } else if !fetch.asks_all_members {
+                    fetch.progress_ns = now_ns;
                 }
             }
             FetchPass::Waiting { has_received } => {
@@ -181,7 +181,7 @@ impl Group {
                     return StepTiming::Later;
                 }
                 if fetch.stored <= context.log.covered() {
-                    (fetch.pass, fetch.asks_all) = (FetchPass::BEGINNING, !has_received);
+                    (fetch.pass, fetch.asks_all_members) = (FetchPass::BEGINNING, !has_received);
                 }
             }
             FetchPass::Complete => {
@@ -230,7 +230,7 @@ impl Group {
         context.fail_on_error(written);
         if count > 0 {
             fetch.pass.on_received();
-            fetch.advanced_ns = now_ns;
+            fetch.progress_ns = now_ns;
             fetch.stored = context.log.newest();
             incoming.without_space_ns = None;
         }

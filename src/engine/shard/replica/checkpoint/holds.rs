@@ -51,7 +51,7 @@ pub(crate) struct BackupHold {
     run: u64,
     /// The time until which the leader prepares for a hold. Until then it postpones its own checkpoints, and does not
     /// transfer leadership to balance the load.
-    quiet_until_ns: u64,
+    prepare_until_ns: u64,
 }
 
 /// The progress of the proof that a hold was unbroken.
@@ -79,7 +79,7 @@ impl BackupHold {
     }
 
     fn end_ns(&self) -> u64 {
-        self.until_ns.max(self.quiet_until_ns)
+        self.until_ns.max(self.prepare_until_ns)
     }
 
     pub(super) fn forget_if_over(&mut self, now_ns: u64) {
@@ -90,7 +90,7 @@ impl BackupHold {
 
     /// Ends the preparation, and also the hold if it belongs to `run`.
     fn end(&mut self, run: u64) {
-        self.quiet_until_ns = 0;
+        self.prepare_until_ns = 0;
         if self.run == run {
             self.until_ns = 0;
         }
@@ -112,7 +112,7 @@ pub(crate) fn on_hold_step<S: Environment>(
         HoldAction::Prepare => |group, context, _| group.prepare_hold(context),
         HoldAction::Hold => Group::begin_hold,
         HoldAction::Release => Group::release_hold,
-        HoldAction::Look => |group, context, run| group.stage_of_pin(context, run),
+        HoldAction::Look => |group, context, run| group.poll_pin(context, run),
         HoldAction::Measure => {
             measure_space(groups, context, to, &request);
             return Ok(());
@@ -194,7 +194,7 @@ impl Group {
 
     fn prepare_hold<S: Environment>(&mut self, context: &mut ShardContext<S>) -> HoldStage {
         if let Some(leader) = self.as_leader() {
-            leader.state.hold.quiet_until_ns = context.now_ns + BACKUP_QUIET_NS;
+            leader.state.hold.prepare_until_ns = context.now_ns + BACKUP_QUIET_NS;
             self.schedule_visit(context);
         }
         self.hold_readiness(context)
@@ -257,7 +257,7 @@ impl Group {
         leader.state.hold = BackupHold {
             until_ns: context.now_ns + BACKUP_HOLD_NS,
             run,
-            quiet_until_ns: 0,
+            prepare_until_ns: 0,
         };
         let (replica, claim) = (self.replica.number(), PinTarget::At(at, HoldProof::Held));
         context.pins.reserve(key, replica, claim, context.now_ns);
@@ -266,13 +266,13 @@ impl Group {
     }
 
     /// Returns whether this replica still leads in the term of `at`.
-    fn leads_since(&self, at: Position) -> bool {
+    fn leads_in_term_of(&self, at: Position) -> bool {
         self.is_leading() && self.replica.term() == at.term
     }
 
     fn stage_of_hold(&self, at: Position) -> HoldStage {
         let is_last = self.replica.last_index() == at.index;
-        if !self.leads_since(at) {
+        if !self.leads_in_term_of(at) {
             lost_stage(NOT_LEADING)
         } else if !is_last && !mutant::is(Mutant::HoldLetsEntryThrough) {
             lost_stage("it could not wait for the other groups any longer")
@@ -331,7 +331,7 @@ impl Group {
                     Ok(HoldProof::Confirming(self.ask_for_round(context)))
                 }
             }
-            HoldProof::Confirming(_) if !self.leads_since(at) => Err(lost_stage(NOT_LEADING)),
+            HoldProof::Confirming(_) if !self.leads_in_term_of(at) => Err(lost_stage(NOT_LEADING)),
             HoldProof::Confirming(read) if !self.is_round_answered(read) => {
                 // The Raft core drops reads when too many are waiting, so request another round. A later round proves
                 // the leadership equally well.
@@ -343,7 +343,7 @@ impl Group {
     }
 
     /// Returns the progress of the checkpoint that `run` is waiting for, and restarts the timeout of its pin.
-    fn stage_of_pin<S: Environment>(&self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
+    fn poll_pin<S: Environment>(&self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
         let key: PinKey = (self.id(), run);
         let Some(pin) = context.pins.get_mut(key) else {
             return lost_stage(PIN_GONE);

@@ -102,12 +102,12 @@ impl IncomingStream {
     }
 
     /// Returns whether this stream transfers the offered checkpoint, with identical bytes.
-    pub(super) fn is_of(&self, at: Position, offer: &StreamOffer) -> bool {
+    pub(super) fn transfers(&self, at: Position, offer: &StreamOffer) -> bool {
         self.at == at && self.offer == *offer
     }
 
     /// Returns whether the chunks that an operator sent have the given hash, and the stream has the announced size.
-    pub(super) fn was_sent_with(&self, hash: u128) -> bool {
+    pub(super) fn matches_upload(&self, hash: u128) -> bool {
         self.sent_hash.digest128() == hash && self.stored_bytes == self.offer.bytes
     }
 
@@ -129,7 +129,7 @@ impl IncomingStream {
     }
 
     /// Treats the chunks in flight as lost, so that `take_wanted` returns them again.
-    pub(super) fn ask_again(&mut self, now_ns: u64) {
+    pub(super) fn reset_requests(&mut self, now_ns: u64) {
         self.requested = self.next;
         self.asked_ns = now_ns;
     }
@@ -145,7 +145,7 @@ impl IncomingStream {
     /// if receiving the chunks or fetching the kept entries has stalled.
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let is_stuck = now_ns.saturating_sub(self.stored_ns) > STREAM_REPEAT_NS;
-        let is_fetch_stuck = |it: &EntryFetch| now_ns - it.advanced_ns > 2 * STREAM_REPEAT_NS;
+        let is_fetch_stuck = |it: &EntryFetch| now_ns - it.progress_ns > 2 * STREAM_REPEAT_NS;
         matches!(self.stage, ReceiveStage::Receiving) && (self.next == 0 || is_stuck)
             || self.fetch.as_ref().is_some_and(is_fetch_stuck)
     }

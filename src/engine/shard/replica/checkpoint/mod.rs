@@ -70,7 +70,7 @@ pub(crate) use decoding::{DecodeFailure, DecodedState};
 pub(crate) use encoding::EncodedPiece;
 pub(crate) use holds::{BackupHold, on_hold_step};
 pub(crate) use incoming_stream::StreamNumber;
-pub(crate) use pins::{Pins, end_pins};
+pub(crate) use pins::{Pins, expire_pins};
 pub(crate) use reading::on_read_for_backup;
 pub(crate) use release::mark_segment_holders;
 pub use replay::{Replay, StoredReplica};
@@ -194,7 +194,7 @@ impl Task for Checkpoints {
         }
         group.run_incoming(context);
         group.release_entries(context);
-        group.continue_checkpoint(context);
+        group.schedule_next_piece(context);
         let is_checkpoint_requested =
             std::mem::take(&mut group.checkpoints.is_checkpoint_requested)
                 && !group.delay_checkpoint(context);
@@ -211,7 +211,9 @@ impl Task for Checkpoints {
                 leader.propose_checkpoint(context);
             }
         }
-        group.ask_for_checkpoint(is_checkpoint_requested || group.needs_versioned_checkpoint());
+        group.update_checkpoint_request(
+            is_checkpoint_requested || group.needs_versioned_checkpoint(),
+        );
     }
 }
 
@@ -275,7 +277,7 @@ impl Checkpoints {
 
 impl Group {
     /// Returns whether this replica is receiving a checkpoint, from its leader or from a backup.
-    pub(crate) fn is_being_refilled(&self) -> bool {
+    pub(crate) fn is_receiving_state(&self) -> bool {
         self.checkpoints.incoming.is_some()
     }
 

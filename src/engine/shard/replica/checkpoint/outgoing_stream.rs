@@ -62,20 +62,20 @@ struct LagTrend {
     /// The time of the latest sample.
     compared_ns: u64,
     /// The number of committed entries that the member lacked at the latest sample.
-    missing: u64,
+    lag_entries: u64,
     is_not_shrinking: bool,
 }
 
 impl LagTrend {
     /// Takes a sample if one is due. Called when the member's match index advances. `was_silent` means that the member
     /// had made no progress for a while, in which case the comparison starts afresh.
-    fn compare(&mut self, missing: u64, was_silent: bool, now_ns: u64) {
+    fn compare(&mut self, lag_entries: u64, was_silent: bool, now_ns: u64) {
         let is_time = now_ns - self.compared_ns >= LAG_SAMPLE_NS;
         if was_silent || is_time {
             *self = Self {
                 compared_ns: now_ns,
-                missing,
-                is_not_shrinking: !was_silent && missing >= self.missing,
+                lag_entries,
+                is_not_shrinking: !was_silent && lag_entries >= self.lag_entries,
             };
         }
     }
@@ -184,9 +184,9 @@ impl OutgoingStream {
         now_ns: u64,
     ) -> bool {
         if match_index > self.match_index {
-            let missing = committed.number().saturating_sub(match_index.number());
+            let lag_entries = committed.number().saturating_sub(match_index.number());
             let was_silent = now_ns - self.matched_ns >= LAG_SAMPLE_NS / 2;
-            self.lag_trend.compare(missing, was_silent, now_ns);
+            self.lag_trend.compare(lag_entries, was_silent, now_ns);
             self.match_index = match_index;
             self.matched_ns = now_ns;
         }
@@ -217,7 +217,7 @@ impl OutgoingStream {
     }
 
     /// Returns the index after which the log must be retained for the member.
-    pub(super) fn needs_log_from(&self) -> Index {
+    pub(super) fn needs_log_after(&self) -> Index {
         match self.checkpoint {
             Some(_) => self.at.index,
             None => self.at.index.max(self.match_index),

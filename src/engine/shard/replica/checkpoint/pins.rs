@@ -155,7 +155,7 @@ impl Pins {
 
 /// Removes the pins that have timed out, or whose replica was removed or quarantined. If disk space is short, also
 /// removes the pins of checkpoints that are no longer their group's newest. Called periodically.
-pub(crate) fn end_pins<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(crate) fn expire_pins<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let is_short = context.log.space_level() > SpaceLevel::Free;
     let over = context.pins.0.iter().filter(|((id, _), pin)| {
         let group = groups.get(id).filter(|it| !it.is_set_aside());

@@ -89,7 +89,7 @@ impl Group {
             let relocated = pin
                 .reader
                 .relocated
-                .get_or_insert(context.log.newest_for_kept(key.0));
+                .get_or_insert(context.log.batch_awaited_by_kept(key.0));
             if *relocated > context.log.covered() {
                 return Err(NOT_READY);
             }

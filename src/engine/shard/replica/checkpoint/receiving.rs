@@ -94,10 +94,10 @@ impl Group {
         if self.replica.leader() != Some(from) || offer.chunks == 0 || !is_time {
             return;
         }
-        if !self.replica.may_install_state() {
+        if !self.replica.may_install_snapshot() {
             return;
         }
-        self.replica.on_state_offered(at);
+        self.replica.on_snapshot_offered(at);
         let stopped = self.machine.state.stopped();
         let is_old = stopped.is_some_and(|it| {
             it.index > at.index && (it.reason != StopReason::Refused || self.is_unloaded())
@@ -119,7 +119,7 @@ impl Group {
         let is_full = context.log.space_level() >= SpaceLevel::Hard
             && !self.may_use_reserve_for(context, offer.bytes);
         let is_refused = match &self.checkpoints.incoming {
-            Some(it) if it.is_of(at, &offer) || !it.is_replaceable(now_ns) => false,
+            Some(it) if it.transfers(at, &offer) || !it.is_replaceable(now_ns) => false,
             None if is_full => true,
             Some(_) | None => !self.make_memory_for(context, at, offer.bytes),
         };
@@ -127,7 +127,7 @@ impl Group {
             return;
         }
         match &mut self.checkpoints.incoming {
-            Some(incoming) if incoming.is_of(at, &offer) => incoming.ask_again(now_ns),
+            Some(incoming) if incoming.transfers(at, &offer) => incoming.reset_requests(now_ns),
             Some(incoming) if !incoming.is_replaceable(now_ns) => return,
             Some(_) | None => {
                 self.drop_incoming(context);
@@ -297,7 +297,7 @@ impl Group {
         if !matches!(incoming.stage, ReceiveStage::Receiving) && incoming.is_late(now_ns) {
             // Send an empty request as a keep-alive, so that the leader retains the entries after the checkpoint.
             let first = incoming.offer.chunks;
-            incoming.ask_again(now_ns);
+            incoming.reset_requests(now_ns);
             if let Some(leader) = self.replica.leader() {
                 self.routing().send_stream(
                     context,
@@ -312,7 +312,7 @@ impl Group {
         };
         match incoming.stage {
             ReceiveStage::Receiving if incoming.is_late(now_ns) => {
-                incoming.ask_again(now_ns);
+                incoming.reset_requests(now_ns);
                 if self.can_use_state_at(at) {
                     self.ask_for_chunks(context);
                 } else {

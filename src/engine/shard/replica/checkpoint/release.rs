@@ -6,7 +6,9 @@
 //! much more space than the checkpoint, or if disk space is short. The leader then sends that member the checkpoint
 //! instead.
 
-use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_KEPT_SHARE, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
+use crate::limits::{
+    LAG_CHECKPOINT_FACTOR, LAG_KEPT_DIVISOR, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR,
+};
 use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::cleaning::{self, KeptEntries};
@@ -21,7 +23,7 @@ use margay_types::{GroupId, Index, Rules};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lag {
     /// The entries are within the normal allowance, which grows with the size of the state.
-    Usual,
+    Normal,
     /// The entries exceed the normal allowance. They are retained only for a member that is receiving a checkpoint, or
     /// catching up after one.
     Long,
@@ -74,11 +76,12 @@ impl Group {
         if context.versions.rules() < Rules::HEALING {
             return false;
         }
-        let held = context.log.segments_for_members(self.id());
+        let held = context.log.segments_for_laggards(self.id());
         let is_short =
             context.log.space_level() > SpaceLevel::Free || context.log.segments_left() < 2 * held;
         let is_needed = is_short || context.log.uses_damaged_segment(self.id());
-        self.checkpoints.lag_of(context, &self.kept, held) > Lag::Usual || (held > 0 && is_needed)
+        self.checkpoints.classify_lag(context, &self.kept, held) > Lag::Normal
+            || (held > 0 && is_needed)
     }
 }
 
@@ -112,7 +115,7 @@ fn segment_holders<S: Environment>(
     has_tombstone: impl Fn(GroupId) -> bool,
 ) -> Vec<GroupId> {
     let log = &context.log;
-    let bytes_max = match space.is_free() {
+    let bytes_max = match space.has_log_space() {
         true => log.entry_bytes(),
         false => log.bytes_left_with_reserve(),
     };
@@ -133,17 +136,17 @@ fn segment_holders<S: Environment>(
 impl Leader<'_> {
     /// Classifies how much log this leader retains for members that are behind.
     pub(super) fn lag<S: Environment>(&self, context: &ShardContext<S>) -> Lag {
-        self.checkpoints.lag_of(
+        self.checkpoints.classify_lag(
             context,
             self.kept,
-            context.log.segments_for_members(self.id()),
+            context.log.segments_for_laggards(self.id()),
         )
     }
 }
 
 impl Checkpoints {
     /// Classifies the lag, given that `held` log segments are retained for members that are behind.
-    fn lag_of<S: Environment>(
+    fn classify_lag<S: Environment>(
         &self,
         context: &ShardContext<S>,
         kept: &KeptEntries,
@@ -152,11 +155,11 @@ impl Checkpoints {
         let segment_bytes = context.log.segment_bytes();
         // Count only a fraction of the entries that the machine keeps as part of its state. A lagging member already
         // has most of them, but after installing a checkpoint, it must pass them all to its machine again.
-        let kept_bytes = kept.live_at_checkpoint().bytes() / LAG_KEPT_SHARE;
+        let kept_bytes = kept.live_at_checkpoint().bytes() / LAG_KEPT_DIVISOR;
         let state = (self.newest_bytes * LAG_CHECKPOINT_FACTOR + kept_bytes) / segment_bytes;
         let usual = LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state).unwrap_or(usize::MAX));
         match held {
-            _ if held <= usual => Lag::Usual,
+            _ if held <= usual => Lag::Normal,
             _ if held <= usual.saturating_mul(LAG_STREAMED_FACTOR) => Lag::Long,
             _ => Lag::TooLong,
         }

@@ -45,7 +45,7 @@ impl Group {
     ///   and it is not writing a checkpoint already. `holds_space` typically means that this group prevents the local
     ///   log from freeing space. The leader cannot know that, because its own log may have plenty of space.
     /// * The follower's machine has stopped, and it needs a checkpoint that includes the entry that stopped it.
-    pub(super) fn ask_for_checkpoint(&mut self, holds_space: bool) {
+    pub(super) fn update_checkpoint_request(&mut self, holds_space: bool) {
         let is_current = self.machine.host.applied_index() == self.replica.commit_index()
             && !self.is_rebuilding();
         let would_take_it =

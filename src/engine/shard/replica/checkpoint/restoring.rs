@@ -45,7 +45,7 @@ impl Group {
             return Err(Refusal::BadRequest);
         }
         let stage = self.restore_stage();
-        let is_empty = self.replica.lacks_first_state()
+        let is_empty = self.replica.lacks_first_snapshot()
             && matches!(stage, RestoreStage::Empty | RestoreStage::Failed(_));
         match request.action {
             RestoreAction::Begin {
@@ -91,7 +91,7 @@ impl Group {
     /// nothing for other groups.
     pub(crate) fn apply_seed(&mut self) {
         if let Some(seed) = self.identity.description().seed() {
-            self.replica.begin_with_state();
+            self.replica.begin_with_snapshot();
             self.machine.host.close_until(seed.era);
         }
     }
@@ -106,7 +106,7 @@ impl Group {
     /// Returns whether this replica is an initial member of a restored group, and has neither the state nor a leader
     /// that could send it.
     pub(crate) fn awaits_backup(&self) -> bool {
-        self.replica.lacks_first_state()
+        self.replica.lacks_first_snapshot()
             && self.replica.leader().is_none()
             && self
                 .identity
@@ -118,7 +118,7 @@ impl Group {
     /// member that is only waiting for the state from its leader.
     pub(crate) fn restore_notice(&self) -> Option<Notice> {
         let description = self.identity.description();
-        let is_restoring = match self.replica.lacks_first_state() {
+        let is_restoring = match self.replica.lacks_first_snapshot() {
             true => self.awaits_backup(),
             false => self.machine.host.is_closed() && self.machine.state.is_running(),
         };
@@ -133,7 +133,7 @@ impl Group {
     }
 
     fn restore_stage(&self) -> RestoreStage {
-        if !self.replica.lacks_first_state() {
+        if !self.replica.lacks_first_snapshot() {
             return match self.machine.state.stopped() {
                 None if !self.machine.host.is_closed() => RestoreStage::Open,
                 None if self.has_applied_own_term() => RestoreStage::Ready,
@@ -180,7 +180,7 @@ impl Group {
             .configuration()
             .filter(|_| at.index > Index::ZERO && chunks > 0);
         let members = (Index::ZERO, members.ok_or(Refusal::BadRequest)?);
-        let preamble = checkpoint_format::preamble(
+        let preamble = checkpoint_format::encode_preamble(
             Rules::RESTORING,
             self.identity.created(),
             description,
@@ -191,7 +191,7 @@ impl Group {
         }
         self.drop_incoming(context);
         self.step(context, |core, effects| {
-            core.expect_first_state(at, effects)
+            core.expect_first_snapshot(at, effects)
         });
         // The two hashes are filled in once the whole state has arrived.
         let offer = StreamOffer {
@@ -267,7 +267,7 @@ impl Group {
     /// leader: it is installed once the log has all entries that the state refers to.
     fn end_restore<S: Environment>(&mut self, context: &mut ShardContext<S>, hash: u128) {
         if let Some(incoming) = &mut self.checkpoints.incoming {
-            if !incoming.was_sent_with(hash) {
+            if !incoming.matches_upload(hash) {
                 // An earlier attempt has left a chunk that it had read incorrectly from the backup.
                 return self.drop_incoming(context);
             }

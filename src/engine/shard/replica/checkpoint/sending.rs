@@ -29,7 +29,7 @@ impl Group {
             return None;
         }
         let streams = self.leader_state()?.streams.outgoing.iter();
-        streams.map(OutgoingStream::needs_log_from).min()
+        streams.map(OutgoingStream::needs_log_after).min()
     }
 
     /// Sends a chunk that was read from disk for the member `to`. If the read failed, ends the stream and tries to
@@ -61,7 +61,7 @@ impl Group {
 
 impl Leader<'_> {
     /// Schedules the group's housekeeping, which offers the checkpoint, if `member` is known to need it.
-    pub(crate) fn check_need_of_state<S: Environment>(
+    pub(crate) fn schedule_offer_if_needed<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         member: ReplicaNumber,
@@ -97,7 +97,7 @@ impl Leader<'_> {
         let lag = if is_streaming {
             self.lag(context)
         } else {
-            Lag::Usual
+            Lag::Normal
         };
         let mut late = Vec::new();
         self.end_streams(context, |stream, context| {
@@ -106,8 +106,8 @@ impl Leader<'_> {
                 stream.at.index < newest && context.log.space_level() > SpaceLevel::Free;
             let member = members.iter().find(|member| member.number == stream.to);
             let is_over =
-                member.is_none_or(|member| is_stream_over(stream, member, commit, context));
-            let is_stuck = lag > Lag::Usual && stream.is_stuck(context.now_ns);
+                member.is_none_or(|member| update_and_check_end(stream, member, commit, context));
+            let is_stuck = lag > Lag::Normal && stream.is_stuck(context.now_ns);
             let is_late = !is_over && (is_stuck || (lag > Lag::Long && stream.is_falling_behind()));
             if is_late {
                 late.push(stream.to);
@@ -230,7 +230,7 @@ impl Leader<'_> {
             stream.on_request(first, count, now_ns);
             self.continue_stream(context, from);
         } else {
-            self.check_need_of_state(context, from);
+            self.schedule_offer_if_needed(context, from);
         }
     }
 
@@ -277,7 +277,7 @@ impl Leader<'_> {
         // The retained log grows while the stream lasts. So bypass the rate limit if disk space is short, or if that
         // log is already long. Also bypass it if the group cannot commit until a voter has its checkpoint.
         let is_urgent = context.log.space_level() > SpaceLevel::Free
-            || self.lag(context) > Lag::Usual
+            || self.lag(context) > Lag::Normal
             || lacks_replicating_quorum(&self.replica);
         let Some(stream) = self.stream_to(to).filter(|_| is_reached) else {
             return;
@@ -369,7 +369,7 @@ fn needs_state(member: &MemberProgress) -> bool {
 
 /// Records the member's progress, and returns whether its stream should end. Unpins the checkpoint once the member has
 /// installed it. The stream continues after that, to retain the log until the member has nearly caught up.
-fn is_stream_over<S: Environment>(
+fn update_and_check_end<S: Environment>(
     stream: &mut OutgoingStream,
     member: &MemberProgress,
     commit: Index,

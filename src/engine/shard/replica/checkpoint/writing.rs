@@ -85,7 +85,7 @@ impl Group {
     pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
         let bytes = self.checkpoints.bytes();
         let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
-        let is_busy = is_writing_much || self.is_being_refilled() || self.is_rebuilding();
+        let is_busy = is_writing_much || self.is_receiving_state() || self.is_rebuilding();
         self.machine.state.is_running()
             && !is_busy
             && (bytes <= bytes_max || self.has_shrunk_to(bytes_max))
@@ -96,7 +96,7 @@ impl Group {
     /// reports too little, the reported size must also have halved since then.
     fn has_shrunk_to(&self, bytes_max: u64) -> bool {
         let before = self.checkpoints.abandoned_state_bytes;
-        self.reported_residual_bytes().is_some_and(|reported| {
+        self.reported_state_bytes().is_some_and(|reported| {
             reported.saturating_add(self.machine.host.cached_bytes()) <= bytes_max / 2
                 && before.is_none_or(|before| reported < before / 2)
         })
@@ -104,7 +104,7 @@ impl Group {
 
     /// Returns the state size that the machine reports, minus the size of its kept entries. Returns `None` if the
     /// machine reports no size.
-    fn reported_residual_bytes(&self) -> Option<u64> {
+    fn reported_state_bytes(&self) -> Option<u64> {
         let host = &self.machine.host;
         let kept_bytes = host.live().map_or(0, LiveSet::bytes);
         Some(host.fullness()?.state_bytes.saturating_sub(kept_bytes))
@@ -122,12 +122,11 @@ impl Group {
         let known_bytes = self.checkpoints.bytes();
         // A machine reports its memory use, which for small values is several times their encoded size. So cap the
         // estimate at the last checkpoint's size plus the bytes appended since.
-        self.reported_residual_bytes()
-            .map_or(known_bytes, |reported| {
-                reported
-                    .saturating_add(self.machine.host.cached_bytes())
-                    .min(known_bytes + self.bytes_since_checkpoint())
-            })
+        self.reported_state_bytes().map_or(known_bytes, |reported| {
+            reported
+                .saturating_add(self.machine.host.cached_bytes())
+                .min(known_bytes + self.bytes_since_checkpoint())
+        })
     }
 
     /// Starts a checkpoint of the current state, unless a checkpoint is being written or received.
@@ -151,7 +150,7 @@ impl Group {
             Err(stopped) => return self.on_checkpoint_failed(context, stopped.message),
         };
         let job = EncodeJob {
-            preamble: checkpoint_format::preamble(
+            preamble: checkpoint_format::encode_preamble(
                 self.machine.host.rules(),
                 self.identity.created(),
                 self.identity.description(),
@@ -175,7 +174,7 @@ impl Group {
             stream_bytes: 0,
             chunks_written: 0,
             expected_bytes,
-            state_bytes: self.reported_residual_bytes().unwrap_or(0),
+            state_bytes: self.reported_state_bytes().unwrap_or(0),
             kept: (
                 self.machine.host.live().cloned().unwrap_or_default(),
                 self.machine.host.released_bytes(),
@@ -243,7 +242,7 @@ impl Group {
     }
 
     /// Schedules the group to write the next piece of its checkpoint, if a piece is queued.
-    pub(super) fn continue_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn schedule_next_piece<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let writing = self.checkpoints.writing.as_ref();
         if writing.is_some_and(|writing| !writing.pieces.is_empty()) {
             self.schedule_apply(context);
@@ -310,7 +309,7 @@ impl Group {
     }
 
     /// Writes the next piece of the current checkpoint, if there is one and the log has space for it.
-    pub(crate) fn write_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn write_next_piece<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         if self.would_waste_reserve(context) {
             return self.cancel_for_space(context);
@@ -333,7 +332,10 @@ impl Group {
             return;
         };
         writing.without_space_ns = None;
-        writing.flow.is_full.set(!writing.pieces.is_empty());
+        writing
+            .flow
+            .is_piece_pending
+            .set(!writing.pieces.is_empty());
         match piece {
             EncodedPiece::Bytes(chunk) => {
                 let header = ChunkHeader {
@@ -356,7 +358,7 @@ impl Group {
                 let is_urgent = is_ahead || is_short || context.workers.encoders.has_waiters();
                 writing.flow.is_urgent.set(is_urgent);
                 context.fail_on_error(written);
-                self.continue_checkpoint(context);
+                self.schedule_next_piece(context);
             }
             EncodedPiece::End(Ok(())) => {
                 // Release entries before writing the new pointer. Releasing up to the previous checkpoint needs the

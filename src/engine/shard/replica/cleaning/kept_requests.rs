@@ -114,7 +114,7 @@ pub(super) fn step_kept_requests<S: Environment>(
         // bypass the rate limit if disk space is short, or if that log is already long. Also bypass it if the group
         // cannot commit until a voter has its checkpoint.
         let is_urgent = log.space_level() > SpaceLevel::Free
-            || log.segments_for_members(group) > LAG_SEGMENTS_MIN
+            || log.segments_for_laggards(group) > LAG_SEGMENTS_MIN
             || lacks_replicating_quorum(&holder.replica);
         context.pacer.on_durable(log.durable(), now_ns);
         let is_paced = !is_urgent && !context.pacer.is_idle(now_ns);

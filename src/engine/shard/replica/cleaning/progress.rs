@@ -15,7 +15,7 @@ const REPORT_VALID_NS: u64 = 3 * STREAM_REPEAT_NS;
 struct MemberKeptProgress {
     sent_bytes: u64,
     rebuilt_bytes: u64,
-    rebuilds_until_ns: u64,
+    report_expires_ns: u64,
 }
 
 /// For each member, the bytes of kept entries that the leader has sent to it, and the reported progress of its rebuild.
@@ -29,14 +29,14 @@ impl KeptProgress {
 
     pub(crate) fn on_rebuilding(&mut self, member: ReplicaNumber, bytes: u64, now_ns: u64) {
         let known = self.0.entry(member).or_default();
-        (known.rebuilt_bytes, known.rebuilds_until_ns) = (bytes, now_ns + REPORT_VALID_NS);
+        (known.rebuilt_bytes, known.report_expires_ns) = (bytes, now_ns + REPORT_VALID_NS);
     }
 
     /// Returns whether the member has recently reported that it is rebuilding. Such a member is expected to resume
     /// applying entries without the leader's help.
     pub(crate) fn is_rebuilding(&self, member: ReplicaNumber, now_ns: u64) -> bool {
         let known = self.0.get(&member);
-        known.is_some_and(|it| now_ns < it.rebuilds_until_ns)
+        known.is_some_and(|it| now_ns < it.report_expires_ns)
     }
 
     /// Returns a member's progress, on a scale from 0 to `live_bytes` (the size of all kept entries). Fetching and

@@ -34,7 +34,7 @@ pub(super) struct Relocator {
     is_reading: bool,
     /// Whether a source was just emptied. The next source is then chosen as soon as the log has confirmed that the
     /// copies are durable.
-    continues: bool,
+    chooses_next: bool,
     /// The earliest time of the next read, unless the source is urgent.
     next_ns: u64,
     /// Recent sources, each with the time until which it is not chosen again. This avoids retrying at once a segment
@@ -134,11 +134,11 @@ pub(super) fn step_relocation<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
 ) -> StepTiming {
-    if context.cleaner.relocator.continues {
+    if context.cleaner.relocator.chooses_next {
         if context.log.has_uncovered_relocations() {
             return StepTiming::Soon;
         }
-        context.cleaner.relocator.continues = false;
+        context.cleaner.relocator.chooses_next = false;
         if context.log.space_level() > SpaceLevel::Free {
             // Free the emptied source now. Otherwise further copies would fill the log so far that it refuses even
             // commands that delete data.
@@ -216,7 +216,7 @@ pub(super) fn on_source_read<S: Environment>(
     let (relocator, now_ns) = (&mut context.cleaner.relocator, context.now_ns);
     relocator.next_ns = now_ns + pause_ns;
     if source.is_exhausted() || !has_space {
-        (relocator.source, relocator.continues) = (None, has_space);
+        (relocator.source, relocator.chooses_next) = (None, has_space);
         relocator
             .skipped_until
             .insert(source.name, now_ns + RELOCATION_RETRY_NS);

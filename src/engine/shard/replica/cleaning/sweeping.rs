@@ -74,7 +74,7 @@ impl KeptEntries {
 impl Group {
     /// Returns whether the newest checkpoint keeps entries of an old machine version that the current state no longer
     /// needs. Binaries cannot drop support for that version until the next checkpoint.
-    fn has_released_a_version(&self) -> bool {
+    fn keeps_old_version(&self) -> bool {
         let oldest = |live: &LiveSet| live.operations().map(|it| it.oldest_version).min();
         let (_, in_force) = self.machine.host.machine();
         let needed = self.machine.host.live().and_then(oldest);
@@ -116,8 +116,8 @@ impl Group {
     /// are covered.
     pub(crate) fn request_sweep<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let has_any = context.log.last_kept(self.id()).is_some();
-        if has_any || self.is_being_refilled() {
-            self.kept.sweeps.after = Some(context.log.newest_for_kept(self.id()));
+        if has_any || self.is_receiving_state() {
+            self.kept.sweeps.after = Some(context.log.batch_awaited_by_kept(self.id()));
             self.kept.sweeps.is_wanted = true;
             context.queue_cleaning(self.id());
         }
@@ -146,7 +146,7 @@ impl Group {
         may_sweep: &mut bool,
     ) -> StepTiming {
         let (group, log) = (self.id(), &context.log);
-        let is_being_refilled = self.is_being_refilled();
+        let is_being_refilled = self.is_receiving_state();
         let sweeps = &mut self.kept.sweeps;
         if !sweeps.are_pending() {
             return StepTiming::Never;
@@ -242,7 +242,7 @@ pub(crate) fn groups_with_garbage<S: Environment>(
             let bytes = group.released_since_checkpoint_bytes();
             let cost = group.checkpoints.bytes() * CHECKPOINT_TRIGGER_FACTOR;
             (group.is_leading() && bytes > log.segment_bytes().max(cost))
-                || (group.is_leading() && group.has_released_a_version())
+                || (group.is_leading() && group.keeps_old_version())
                 || (is_short && bytes >= log.segment_bytes() / 4)
                 || (bytes > 0 && context.cleaner.relocator.waits_for(*id))
         })

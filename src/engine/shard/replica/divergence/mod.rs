@@ -72,9 +72,9 @@ impl OwnChain {
 impl Task for OwnChain {
     fn is_due<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
         group.must_report_chain()
-            || group.must_save_witnesses()
+            || group.must_sync_witnesses()
             || group.can_reach_witness(context)
-            || group.has_divergence()
+            || group.has_open_reports()
             || group.must_split(context)
     }
 
@@ -143,7 +143,7 @@ impl Group {
     /// Returns whether `witnesses` and its durable counterpart, the hard state's `copied_to`, disagree. One must then
     /// be updated from the other. A replica with a stopped machine can send its checkpoint too, so it saves its
     /// witnesses. But it does not need to restore them.
-    fn must_save_witnesses(&self) -> bool {
+    fn must_sync_witnesses(&self) -> bool {
         let saved = self.replica.hard_state().copied_to;
         match &self.machine.chain.witnesses {
             Some(witnesses) => witnesses.copied_to() != saved,
@@ -283,7 +283,7 @@ impl Group {
 
     /// Returns whether this replica is a leader with reports that it has yet to compare, or with an undecided
     /// difference.
-    fn has_divergence(&self) -> bool {
+    fn has_open_reports(&self) -> bool {
         let state = self.leader_state();
         state.is_some_and(|state| !state.chains.early.is_empty() || state.chains.is_disputed())
     }
@@ -291,7 +291,7 @@ impl Group {
     /// Decides a difference on the leader, once enough chains are known. If the verdict is against the leader too,
     /// stops its machine and hands leadership over.
     fn settle_divergence<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if !self.has_divergence() {
+        if !self.has_open_reports() {
             return;
         }
         let Some((verdict, known)) = self
@@ -355,12 +355,12 @@ pub(crate) fn on_chains<S: Environment>(
             group.on_chain_message(context, &message);
         }
     }
-    end_if_outvoted(groups, context);
+    fail_if_outvoted(groups, context);
 }
 
 /// Stops the shard if its replica of group 0 (the cluster's metadata group) has diverged from the majority. The node's
 /// knowledge of the cluster comes from that replica, so none of it can be trusted.
-pub(crate) fn end_if_outvoted<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(crate) fn fail_if_outvoted<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let system = groups.get(&GroupId::SYSTEM);
     if system.is_some_and(|system| system.machine.chain.is_outvoted) {
         context.fail(ShardError::Diverged);

@@ -45,7 +45,7 @@ fn is_queue_full(
 }
 
 /// A session counts as small if its cached outputs take at most 1/64 of the limit for one session.
-const SMALL_CACHE_SHARE: u64 = 64;
+const SMALL_CACHE_DIVISOR: u64 = 64;
 
 impl Leader<'_> {
     /// Checks that the leader has the disk space, memory and queue capacity for one more command from a client.
@@ -216,7 +216,7 @@ impl Leader<'_> {
         // of vanished clients could block these sessions.
         let is_small = fits(
             held_bytes,
-            limits.session_cache_bytes_max / SMALL_CACHE_SHARE,
+            limits.session_cache_bytes_max / SMALL_CACHE_DIVISOR,
         );
         let group_bytes_max = match is_small {
             true => limits.group_cache_bytes_max,

@@ -127,7 +127,7 @@ impl Leader<'_> {
                         Some(to) => respond(context, to, head, &answer),
                         None => {}
                     }
-                    for (to, digest) in self.state.waiters.take_attached(command_key) {
+                    for (to, digest) in self.state.waiters.take_retries(command_key) {
                         match self.machine.host.has_applied_another(command_key, digest) {
                             true => context.refuse(to, head, &Refusal::UnknownSession),
                             false if waits => self.answer_when_received(context, to, command_key),
@@ -159,7 +159,7 @@ impl Leader<'_> {
                 }
                 Recipient::Ended { session } => {
                     self.state.sequencing.forget(session);
-                    for to in self.state.waiters.take_attached_of(session) {
+                    for to in self.state.waiters.take_retries_of(session) {
                         respond(context, to, head, &answer);
                     }
                     if let Some(to) = requester.take_if(|to| to.purpose == Purpose::Close) {
@@ -201,7 +201,7 @@ impl Leader<'_> {
         self.state.sequencing.forget(session);
         let applied = self.machine.host.session(session).map(|view| view.applied);
         let next = applied.unwrap_or(SequenceNumber::new(0)).next();
-        for to in self.state.waiters.take_attached_of(session) {
+        for to in self.state.waiters.take_retries_of(session) {
             context.refuse(to, head, &Refusal::NextIs { sequence: next });
         }
     }

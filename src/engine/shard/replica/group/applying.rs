@@ -138,7 +138,7 @@ impl Group {
     ) {
         self.load_state = LoadState::Loading;
         if !context.loads.try_begin() {
-            context.loads.wait(self.id());
+            context.loads.queue_group(self.id());
             return;
         }
         context.load(

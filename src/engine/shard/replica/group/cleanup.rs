@@ -45,7 +45,7 @@ fn clean_up<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     if leader
         .state
         .cleanup_budget
-        .on_full(tick, context.memory.is_tight())
+        .on_shortage(tick, context.memory.is_tight())
         && may_append
         && let Some(payload) = leader.machine.host.cleanup()
         && leader.admit_housekeeping(context, payload.len()).is_ok()

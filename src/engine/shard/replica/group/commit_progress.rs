@@ -35,7 +35,7 @@ impl CommitProgress {
     /// Returns whether a member with this match index lacks entries that were already committed at the second to last
     /// check. Before the first check, a match index of 0 does not count as behind, because a new leader does not know
     /// yet which entries the members have.
-    pub(super) fn is_missed_by(&self, match_index: Index) -> bool {
+    pub(super) fn is_member_behind(&self, match_index: Index) -> bool {
         match_index < self.before && (match_index > Index::ZERO || self.has_checked)
     }
 

@@ -88,7 +88,7 @@ impl Group {
         if context.alarms.is_heartbeat_tick() && self.try_quiesce(context) {
             return;
         }
-        self.prepare_lease(context);
+        self.note_round_if_used(context);
         self.advance_ticks(context);
         if context.alarms.is_heartbeat_tick() {
             self.step(context, Replica::heartbeat_early);
@@ -135,11 +135,11 @@ impl Group {
 
     /// Enables the core's detection of disk rollbacks and of diverged logs. Each is enabled only if the cluster version
     /// guarantees that all nodes understand its messages.
-    pub(crate) fn enable_healing<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn enable_log_checks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() >= Rules::MEMBERS {
             self.step(context, Replica::enable_lineages);
         } else if context.versions.rules() >= Rules::HEALING {
-            self.step(context, Replica::enable_healing);
+            self.step(context, Replica::enable_rollback_checks);
         }
     }
 
@@ -163,7 +163,7 @@ impl Group {
         if let Message::HeartbeatResponse(answer) = message
             && let Some(mut leader) = self.as_leader()
         {
-            leader.check_need_of_state(context, from);
+            leader.schedule_offer_if_needed(context, from);
             if answer.wants_checkpoint {
                 leader.on_checkpoint_wanted(context, from, answer.round);
             }
@@ -188,7 +188,7 @@ impl Group {
         let has_space = context.make_space_for_append(self.id(), records);
         self.step_with(context, records, |core, effects| match has_space {
             true => core.on_append(from, append, &entries, effects),
-            false => core.on_append_without_room(from, append, &entries, effects),
+            false => core.on_append_without_space(from, append, &entries, effects),
         });
         // Record the leader's commit index, so that clients that read from this replica notice when it lags. Heartbeats
         // carry that index too, but they are rare under load.
@@ -231,7 +231,7 @@ impl Group {
         let is_in_interval = context.write_pacer.is_in_interval(context.now_ns);
         let waiting_bytes = context.log.waiting_bytes(is_in_interval);
         if !(waiting_bytes.is_some_and(is_small) && self.replica.may_defer_flush()) {
-            self.prepare_lease(context);
+            self.note_round_if_used(context);
             let mut effects = std::mem::take(&mut context.effects);
             self.replica.flush(&mut effects);
             self.execute(context, effects, &[]);

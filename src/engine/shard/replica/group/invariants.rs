@@ -11,7 +11,7 @@ impl Group {
         self.machine.host.check();
         self.check_indexes();
         self.check_leader();
-        self.check_ready_list(context);
+        self.check_applying(context);
         self.check_alarm(context);
         self.check_housekeeping(context);
         self.check_lease(context);
@@ -99,7 +99,7 @@ impl Group {
 
     /// Asserts that applying is not stuck. A group that can apply entries must be scheduled to do so. If a group waits
     /// for a disk read or for a rebuild of its machine, that work must be in progress.
-    fn check_ready_list<S: Environment>(&self, context: &ShardContext<S>) {
+    fn check_applying<S: Environment>(&self, context: &ShardContext<S>) {
         let group = self.id();
         assert!(
             !self.can_apply() || self.ready_flags.applies(),

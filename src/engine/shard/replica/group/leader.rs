@@ -408,7 +408,7 @@ impl Leader<'_> {
 
     /// Called when the machine was reset to an earlier state. Until the machine has applied the current log again, the
     /// leader appends no session commands, housekeeping entries or ticks.
-    pub(crate) fn wait_for_replay(&mut self) {
+    pub(crate) fn block_until_replayed(&mut self) {
         self.state.sequencing = Sequencing::waiting(self.tail.last);
         self.state.housekeeping = self.tail.last;
         self.state.tick = self.tail.last;
@@ -482,7 +482,7 @@ impl LeaderState {
 
     /// Returns whether a member with this match index lacks entries that were committed a while ago.
     pub(crate) fn is_behind(&self, match_index: Index) -> bool {
-        self.commit_progress.is_missed_by(match_index)
+        self.commit_progress.is_member_behind(match_index)
     }
 
     /// Returns whether the commit index has been stuck at `commit` for several seconds, although there are uncommitted

@@ -91,7 +91,7 @@ impl Group {
 
     /// Records a start time for the next round, if a query has tried to use a lease in this term. Called before the
     /// Raft core may start a round.
-    pub(super) fn prepare_lease<S: Environment>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn note_round_if_used<S: Environment>(&mut self, context: &ShardContext<S>) {
         let leader = self.leader.as_ref().filter(|_| context.timing.has_leases());
         if leader.is_some_and(|it| !it.round_starts.starts.is_empty()) {
             self.note_round_start(context);

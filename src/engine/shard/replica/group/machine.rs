@@ -130,7 +130,7 @@ impl Group {
         let before = std::mem::replace(&mut self.machine, machine);
         self.apply_seed();
         let is_open = |session| self.machine.host.session(session).is_some();
-        context.attachments.keep_open(self.id, is_open);
+        context.attachments.retain_sessions(self.id, is_open);
         self.recheck_listeners(context);
         self.skips.announce(&mut self.machine.host);
         self.replica.set_applies(ApplyStatus::Running);

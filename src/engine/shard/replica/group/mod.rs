@@ -169,7 +169,7 @@ impl Group {
 
     /// Shuts the replica down and drops its machine. Called when the replica is replaced or removed, or its group is
     /// deleted.
-    pub(crate) fn end<S: Environment>(mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn shut_down<S: Environment>(mut self, context: &mut ShardContext<S>) {
         self.deactivate(context);
         let bytes = self.state_bytes();
         context.drop_host(self.machine.host, bytes);

@@ -12,7 +12,7 @@ use margay_types::GroupId;
 
 /// A shard prefetches only if it has at least this many groups. Fewer groups stay in the cache, so prefetching would
 /// only cost instructions.
-const COLD_GROUPS_MIN: usize = 128;
+const PREFETCH_GROUPS_MIN: usize = 128;
 
 impl Group {
     /// Prefetches the parts of the group that every input to the Raft core needs.
@@ -67,7 +67,7 @@ impl Groups {
         context: &ShardContext<S>,
         ids: &[GroupId],
     ) {
-        if self.len() < COLD_GROUPS_MIN {
+        if self.len() < PREFETCH_GROUPS_MIN {
             return;
         }
         let groups = || ids.iter().filter_map(|id| Some((*id, self.get(id)?)));
@@ -84,7 +84,7 @@ impl Groups {
     /// Returns the group, or `None` if it does not exist or the shard has too few groups to prefetch.
     #[inline]
     fn cold_group(&self, id: GroupId) -> Option<&Group> {
-        if self.len() < COLD_GROUPS_MIN {
+        if self.len() < PREFETCH_GROUPS_MIN {
             return None;
         }
         self.get(&id).map(|group| &**group)

@@ -24,7 +24,7 @@
 //! so that the client can try another node.
 
 use crate::limits::{
-    LATER_QUERY_MS, MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS,
+    LONG_POLL_MS, MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS,
     WAITING_READ_MS,
 };
 use crate::shard::parts::requests::requester::Purpose;
@@ -92,7 +92,7 @@ impl Group {
         let (age_ms_max, after, wait_ms) = match option {
             QueryOption::Plain => (None, None, wait_ms),
             QueryOption::MaxAge(age_ms) => (Some(age_ms), None, wait_ms),
-            QueryOption::After(index) => (None, Some(index), LATER_QUERY_MS),
+            QueryOption::After(index) => (None, Some(index), LONG_POLL_MS),
         };
         let pending = PendingQuery {
             to,
@@ -239,7 +239,7 @@ impl Group {
 
     /// Refuses all waiting queries, because the replica is shut down or its machine is replaced.
     pub(crate) fn end_reads<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        self.reads.end(self.head(), context);
+        self.reads.refuse_all(self.head(), context);
     }
 
     /// Called when the Raft core cannot provide a read index. A query is refused. A request for the cluster map is kept

@@ -35,7 +35,7 @@ impl Group {
             // committed. Ask the leader, or the client would have to wait for the next heartbeat.
             self.fetch_commit(context);
         }
-        let (attachment, applied) = self.bind(attach)?;
+        let (attachment, applied) = self.validate_attach(attach)?;
         let owner = self.check_owner(context, to.connection, attach.client)?;
         if let (Some(owner), Some(mut leader)) = (owner, self.as_leader()) {
             // On the leader, a reader's attachment also accepts commands. So the session's owner must be logged first,
@@ -65,7 +65,7 @@ impl Group {
         }
         let is_behind = self
             .is_far_behind(self.reads.leader_commit.max(self.replica.commit_index()))
-            || self.is_being_refilled()
+            || self.is_receiving_state()
             || self.is_rebuilding();
         if is_behind && !self.is_leading() {
             let retry_after_ms = NOT_READY_RETRY_MS;

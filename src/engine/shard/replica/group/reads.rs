@@ -193,7 +193,7 @@ impl Reads {
     /// Handles the queries that wait for a later entry (see `PendingQuery::after`) and have reached their deadline.
     /// They become ordinary queries with the new deadline `deadline_ns`. Returns whether any query in `confirmed` was
     /// affected.
-    fn end_waits(&mut self, now_ns: u64, deadline_ns: u64) -> bool {
+    fn end_long_polls(&mut self, now_ns: u64, deadline_ns: u64) -> bool {
         let is_over = |it: &PendingQuery| it.after.is_some() && it.deadline_ns <= now_ns;
         let plain = |it: &mut PendingQuery| (it.after, it.deadline_ns) = (None, deadline_ns);
         self.unconfirmed
@@ -215,7 +215,7 @@ impl Reads {
     }
 
     /// Refuses all waiting queries. Requests for the map are answered from the local state instead.
-    pub(crate) fn end<S: Environment>(
+    pub(crate) fn refuse_all<S: Environment>(
         &mut self,
         head: ResponseHead,
         context: &mut ShardContext<S>,
@@ -282,7 +282,7 @@ impl Task for Reads {
         let wait_ns = context.timing.wait_ms(WAITING_READ_MS) * 1_000_000;
         if group
             .reads
-            .end_waits(context.now_ns, context.now_ns + wait_ns)
+            .end_long_polls(context.now_ns, context.now_ns + wait_ns)
         {
             group.mark_ready(context);
         }
@@ -398,7 +398,7 @@ fn answer<S: Environment>(
             context.refuse(pending.to, head, &refusal_of(&error));
         }
     }
-    context.responses.keep_output(output);
+    context.responses.recycle_output(output);
 }
 
 /// Returns the refusal for a query whose session has ended, or `None` if the session is open. The session was open when

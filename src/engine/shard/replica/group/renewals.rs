@@ -19,9 +19,9 @@ use std::collections::BTreeMap;
 
 /// A renewal makes a refresh entry due, but no sooner than the session's timeout divided by this number after the
 /// previous refresh. So the renewals that arrive in that interval share one entry.
-const REFRESH_PARTS: u64 = 4;
-/// The divisor that replaces `REFRESH_PARTS` if the client marks its renewal as urgent.
-const URGENT_REFRESH_PARTS: u64 = 20;
+const REFRESH_DIVISOR: u64 = 4;
+/// The divisor that replaces `REFRESH_DIVISOR` if the client marks its renewal as urgent.
+const URGENT_REFRESH_DIVISOR: u64 = 20;
 
 /// The renewals that wait on a leader.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ impl Renewals {
         waiting.filter_map(|requests| requests.last().map(|(_, to)| *to))
     }
 
-    fn wait(&mut self, session: SessionId, since: LogTime, to: Requester) {
+    fn enqueue(&mut self, session: SessionId, since: LogTime, to: Requester) {
         let requests = self.waiting.entry(session).or_default();
         // If the list is full, replace the newest request. The older requests stay, because they will be confirmed
         // soonest.
@@ -70,13 +70,13 @@ impl Group {
         let since = state.clock.now(context.observed).plus_ns(1);
         state.keep_alives.on_heard(host, session, since);
         let parts = match renew.is_urgent {
-            true => URGENT_REFRESH_PARTS,
-            false => REFRESH_PARTS,
+            true => URGENT_REFRESH_DIVISOR,
+            false => REFRESH_DIVISOR,
         };
         let last = state.renewals.refreshed;
         let due = last.map_or(since, |last| last.plus_ns(view.timeout_ns / parts));
         state.keep_alives.hasten(due.max(since));
-        state.renewals.wait(session, since, to);
+        state.renewals.enqueue(session, since, to);
         self.machine.are_sessions_dirty = true;
         self.schedule_housekeeping(context);
         Ok(())
@@ -122,7 +122,7 @@ mod tests {
                 request,
                 purpose,
             };
-            renewals.wait(session, LogTime::new(request), to);
+            renewals.enqueue(session, LogTime::new(request), to);
         }
         let kept = renewals.waiting[&session].iter().map(|(_, to)| to.request);
         assert_eq!(kept.collect::<Vec<_>>(), [1, 2, 3, 9]);

@@ -20,7 +20,7 @@ impl Leader<'_> {
         context: &ShardContext<S>,
         request: &SessionListRequest,
     ) -> Result<SessionPage, Refusal> {
-        self.require_all_sessions()?;
+        self.require_own_term_applied()?;
         let count = (request.count_max as usize).clamp(1, SESSIONS_PER_PAGE_MAX);
         let mut sessions = self.machine.host.sessions_from(request.from);
         let rows = sessions.by_ref().take(count);
@@ -37,7 +37,7 @@ impl Leader<'_> {
         to: Requester,
         request: &SessionExpire,
     ) -> Result<(), Refusal> {
-        self.require_all_sessions()?;
+        self.require_own_term_applied()?;
         if self.machine.host.rules() < Rules::RESTORING {
             return Err(Refusal::BadRequest);
         }
@@ -56,7 +56,7 @@ impl Leader<'_> {
 
     /// Refuses the request until this leader has applied an entry of its own term. Before that, it may not have applied
     /// all entries that open sessions.
-    fn require_all_sessions(&self) -> Result<(), Refusal> {
+    fn require_own_term_applied(&self) -> Result<(), Refusal> {
         let retry_after_ms = NOT_READY_RETRY_MS;
         self.has_applied_own_term()
             .then_some(())
@@ -77,7 +77,7 @@ impl Leader<'_> {
         row.session = listed.id;
         row.client = view.client;
         row.address = connections
-            .find_map(|it| context.origins.of(it))
+            .find_map(|it| context.origins.address_of(it))
             .map(str::to_owned);
         row.timeout_ms = view.timeout_ns / NS_PER_MS;
         row.silent_ms = now.number().saturating_sub(heard.number()) / NS_PER_MS;

@@ -65,7 +65,8 @@ impl Group {
         self.require_serving()?.check_open(open, overflow)?;
         let owner = self.check_owner(context, to.connection, open.client)?;
         if let Some(owner) = owner {
-            self.require_serving()?.check_share(open.client, owner)?;
+            self.require_serving()?
+                .check_session_quota(open.client, owner)?;
         }
         if self.machine.host.rules() == Rules::FIRST
             && let Some(session) = self.machine.host.session_of(open.client)
@@ -111,7 +112,7 @@ impl Group {
         attach: &Attach,
     ) -> Result<(Attachment, Attached), Refusal> {
         self.require_serving()?;
-        let (attachment, applied) = self.bind(attach)?;
+        let (attachment, applied) = self.validate_attach(attach)?;
         if let Some(owner) = self.check_owner(context, to.connection, attach.client)? {
             // The session has no owner yet. Log this principal as the owner, and make the client retry. If several
             // principals try this, the first entry in the log wins.
@@ -133,7 +134,10 @@ impl Group {
 
     /// Validates a request to attach a session. Returns the attachment, and the sequence number of the session's last
     /// applied command. This works on any replica that has applied the session's opening entry, not only on the leader.
-    pub(super) fn bind(&self, attach: &Attach) -> Result<(Attachment, SequenceNumber), Refusal> {
+    pub(super) fn validate_attach(
+        &self,
+        attach: &Attach,
+    ) -> Result<(Attachment, SequenceNumber), Refusal> {
         let session = attach.session;
         if attach.incarnation != self.recovery_number() {
             // The client and this replica disagree on the group's last forced recovery, in which an operator let the

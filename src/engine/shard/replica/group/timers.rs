@@ -21,10 +21,10 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{LogTime, Rules};
 
 /// The shortest of the doubling intervals at which an idle leader records the log time.
-const TICK_PAUSE_NS_MIN: u64 = 1_000_000_000;
+const TICK_INTERVAL_NS_MIN: u64 = 1_000_000_000;
 
 /// The longest of the doubling intervals at which an idle leader records the log time.
-const TICK_PAUSE_NS_MAX: u64 = 60_000_000_000;
+const TICK_INTERVAL_NS_MAX: u64 = 60_000_000_000;
 
 impl Group {
     /// Returns the log time at which this leader must append its next tick. Returns `None` if no tick is needed, if
@@ -33,7 +33,7 @@ impl Group {
         if mutant::is(Mutant::NoTicks) {
             return None;
         }
-        let time_due = self.time_due()?;
+        let time_due = self.time_tick_due()?;
         let timer_due = self.machine.host.tick_due();
         let due = timer_due.map_or(time_due, |due| due.min(time_due));
         let is_free = self.leader_state()?.tick <= self.machine.host.applied_index();
@@ -52,12 +52,12 @@ impl Group {
 
     /// Returns when this leader must next append a tick just to record the log time. Returns `None` if no timer or
     /// session depends on the passing of time.
-    fn time_due(&self) -> Option<LogTime> {
+    fn time_tick_due(&self) -> Option<LogTime> {
         let (host, last) = (&self.machine.host, self.tail.time_max);
         let led_ns = last.since_ns(self.leader_state()?.clock.inherited());
         let are_sessions_waiting = host.rules() >= Rules::READERS && host.session_count() > 0;
         (are_sessions_waiting || host.tick_due().is_some())
-            .then(|| last.plus_ns(led_ns.clamp(TICK_PAUSE_NS_MIN, TICK_PAUSE_NS_MAX)))
+            .then(|| last.plus_ns(led_ns.clamp(TICK_INTERVAL_NS_MIN, TICK_INTERVAL_NS_MAX)))
     }
 
     /// Appends a tick if one is due. While disk space or memory is short, ticks for timers are rate-limited. Some must
@@ -72,7 +72,8 @@ impl Group {
         // Do not record the time while a refresh entry (the logged keep-alives) is overdue. Otherwise sessions would
         // age although their keep-alives cannot be logged.
         let refresh_due = self.leader_state().and_then(|it| it.keep_alives.due_at());
-        let is_for_time = self.time_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);
+        let is_for_time =
+            self.time_tick_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);
         if let Some(mut leader) = self.as_leader()
             && (is_for_time || leader.take_tick_for_timer(context))
         {

@@ -73,7 +73,7 @@ impl Group {
 
     pub(crate) fn split_if_mixed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.must_split(context) && context.format.request(Rules::HEALING) {
-            self.step(context, Replica::on_mixed_histories);
+            self.step(context, Replica::on_diverged_commits);
         }
     }
 

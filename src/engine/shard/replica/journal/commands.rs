@@ -43,7 +43,7 @@ impl PendingCommand {
     }
 }
 
-const UNANSWERED: &str = "no answer yet; it may still take effect";
+const UNANSWERED_TEXT: &str = "no answer yet; it may still take effect";
 
 /// The commands that wait for their outcomes, oldest first.
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ pub(crate) fn note_command<S: Environment>(
     let request = (to.connection, to.request);
     let from = context
         .origins
-        .of(to.connection)
+        .address_of(to.connection)
         .unwrap_or("an unknown address");
     context.outbox.taps.add(request);
     context.journal.commands.waiting.push(PendingCommand {
@@ -101,7 +101,7 @@ pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, to: Re
     let is_limited = context
         .origins
         .get(to.connection)
-        .and_then(|it| it.limited())
+        .and_then(|it| it.principal_to_check())
         .is_some();
     let last = context.journal.commands.waiting.last_mut();
     if let Some(last) = last.filter(|it| is_limited && it.request == request) {
@@ -169,13 +169,13 @@ pub(super) fn record_commands<S: Environment>(
     let proposed = &mut context.journal.commands.proposed;
     let followed = Vec::from_iter(proposed.drain(..proposed.len().saturating_sub(1)));
     for command in &followed {
-        write_line(context, records, command, UNANSWERED.to_owned());
+        write_line(context, records, command, UNANSWERED_TEXT.to_owned());
     }
     for command in &over {
         record_command(context, records, command);
     }
     if let Some(command) = context.journal.commands.proposed.pop_if(is_late) {
-        write_line(context, records, &command, UNANSWERED.to_owned());
+        write_line(context, records, &command, UNANSWERED_TEXT.to_owned());
     }
 }
 
@@ -197,7 +197,7 @@ fn record_command<S: Environment>(
             "the leader changed; it may still take effect".to_owned()
         }
         Some(Err(refusal)) => format!("refused: {refusal}"),
-        None => UNANSWERED.to_owned(),
+        None => UNANSWERED_TEXT.to_owned(),
     };
     context
         .journal
@@ -220,7 +220,7 @@ fn write_line<S: Environment>(
     let (journal, now_ns) = (&mut context.journal, context.now_ns);
     let last = journal.commands.last.as_ref();
     if last.is_some_and(|(last, at_ns)| *last == summary && now_ns < at_ns + JOURNAL_WINDOW_NS) {
-        return journal.lines.leave_out(Code::OperatorCommand);
+        return journal.lines.count_dropped(Code::OperatorCommand);
     }
     journal.commands.last = Some((summary, now_ns));
     context.record(

@@ -10,7 +10,7 @@
 use crate::codes::Code;
 use crate::limits::JOURNAL_SUMMARIES_MAX;
 use crate::shard::parts::Environment;
-use crate::shard::replica::journal::wording::listed;
+use crate::shard::replica::journal::wording::format_list;
 use crate::shard::replica::journal::{FlushMode, Journal};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::{Configuration, Member, Replica};
@@ -79,7 +79,7 @@ impl Journal {
             let groups = BTreeMap::from([(id, term)]);
             open.push(Summary { code, text, groups });
         } else {
-            self.lines.leave_out(code);
+            self.lines.count_dropped(code);
         }
     }
 }
@@ -138,7 +138,7 @@ impl Group {
         let nodes = |members: &[Member]| {
             let mut nodes: Vec<NodeId> = members.iter().map(|it| it.node).collect();
             nodes.sort_unstable();
-            listed("node", nodes.into_iter())
+            format_list("node", nodes.into_iter())
         };
         let mut text = format!("the members change: voters on {}", nodes(&now.voters));
         if !now.learners.is_empty() {
@@ -207,7 +207,7 @@ pub(super) fn write_summaries<S: Environment>(context: &mut ShardContext<S>, mod
     }
     summaries.due_ns = context.now_ns + GATHERING_NS;
     for Summary { code, text, groups } in summaries.open.drain(..) {
-        let named = listed("group", groups.keys());
+        let named = format_list("group", groups.keys());
         let only = groups.first_key_value().filter(|_| groups.len() == 1);
         let term = only
             .map(|(_, term)| format!(" (term {term})"))

@@ -64,7 +64,7 @@ impl LineLimiter {
         self.counts.get(&code).map_or(0, |it| it.written as usize)
     }
 
-    pub(super) fn leave_out(&mut self, code: Code) {
+    pub(super) fn count_dropped(&mut self, code: Code) {
         self.counts.entry(code).or_default().left_out += 1;
     }
 

@@ -15,7 +15,7 @@ use margay_wire::admin::{
 use margay_wire::genesis::Genesis;
 use std::fmt::{self, Debug, Display};
 
-/// The maximum number of items that `listed` names. Further items are only counted.
+/// The maximum number of items that `format_list` names. Further items are only counted.
 const NAMED_MAX: usize = 12;
 
 /// The description of a request, and a function that describes the outcome from the encoded response.
@@ -97,8 +97,8 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             let name = genesis.as_ref().map_or("?", Genesis::name);
             Wording::of(it, format!("bootstrap cluster {name}"))
         }
-        Operation::KeyspaceCreate(it) => Wording::of(it, creation(it)),
-        Operation::KeyspaceCreateSpread(it) => Wording::of(it, creation(&it.asked)),
+        Operation::KeyspaceCreate(it) => Wording::of(it, describe_creation(it)),
+        Operation::KeyspaceCreateSpread(it) => Wording::of(it, describe_creation(&it.asked)),
         Operation::KeyspaceRestore(it) => {
             unless_planned(it.intent)?;
             Wording::of(it, format!("restore keyspace {}", it.asked.name))
@@ -112,27 +112,28 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             Wording::plain(format!("begin a backup, run {:x}", it.run >> 40))
         }
         Operation::BackupFinished(it) => {
-            let keyspaces = listed("keyspace", it.keyspaces.iter().map(|(name, _)| name));
+            let keyspaces = format_list("keyspace", it.keyspaces.iter().map(|(name, _)| name));
             Wording::plain(format!("finish a backup of {keyspaces}"))
         }
         Operation::KeyspaceDelete(it) => Wording::of(it, format!("delete keyspace {}", it.name)),
-        Operation::Upgrade(it) => raise(it)?,
-        Operation::NodeReplace(it) => Wording::of(it, replacement(it)),
+        Operation::Upgrade(it) => upgrade_wording(it)?,
+        Operation::NodeReplace(it) => Wording::of(it, describe_replace(it)),
         Operation::NodeChange(it) => {
             let NodeChangeRequest::Make(change) = it else {
                 return None;
             };
             Wording::of(it, node_change(change, nodes))
         }
-        Operation::AddressesSet(it) => Wording::of(it, addresses(&it.0)),
+        Operation::AddressesSet(it) => Wording::of(it, describe_addresses(&it.0)),
         Operation::ChangeOrder(it) => {
             unless_planned(it.intent)?;
             Wording::of(it, order(&it.order))
         }
         Operation::Settings(it) => match it.put.as_ref()? {
-            (name, Some(value)) => {
-                Wording::of(it, format!("set {name} to {}", setting(name, *value)))
-            }
+            (name, Some(value)) => Wording::of(
+                it,
+                format!("set {name} to {}", describe_setting(name, *value)),
+            ),
             (name, None) => Wording::of(it, format!("set {name} to its default")),
         },
         Operation::GroupTransfer(it) => {
@@ -193,14 +194,14 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
     })
 }
 
-fn creation(request: &KeyspaceCreate) -> String {
+fn describe_creation(request: &KeyspaceCreate) -> String {
     format!(
         "create keyspace {} with machine {}",
         request.name, request.machine
     )
 }
 
-fn setting(name: &str, value: u64) -> String {
+fn describe_setting(name: &str, value: u64) -> String {
     match ClusterSetting::named(name).and_then(|it| it.word(value)) {
         Some(label) => label.to_owned(),
         None if value == ClusterSetting::NEVER => "never".to_owned(),
@@ -208,14 +209,14 @@ fn setting(name: &str, value: u64) -> String {
     }
 }
 
-fn replacement(request: &NodeReplace) -> String {
+fn describe_replace(request: &NodeReplace) -> String {
     match request {
         NodeReplace::Replace { new, .. } => format!("replace node {} by {}", new.node, new.address),
         NodeReplace::Join(it) => format!("become node {} of cluster {}", it.node, it.name),
     }
 }
 
-fn raise(request: &UpgradeRequest) -> Option<Wording> {
+fn upgrade_wording(request: &UpgradeRequest) -> Option<Wording> {
     let raise = request.raise.as_ref()?;
     let machines = raise
         .machines
@@ -225,7 +226,7 @@ fn raise(request: &UpgradeRequest) -> Option<Wording> {
         let lacking: Vec<NodeId> = read_answer::<UpgradeRequest>(output).ok()?.lacking;
         Some(match lacking.is_empty() {
             true => "accepted".to_owned(),
-            false => format!("refused because of {}", listed("node", lacking.iter())),
+            false => format!("refused because of {}", format_list("node", lacking.iter())),
         })
     };
     let text = format!(
@@ -243,7 +244,7 @@ fn node_change(change: &NodeChange, nodes: &NodeStates) -> String {
     };
     match change {
         NodeChange::Join { address, .. } => format!("join {address}"),
-        NodeChange::Move(moved) => addresses(moved),
+        NodeChange::Move(moved) => describe_addresses(moved),
         NodeChange::Zone(node, zone) => {
             format!("put {} into zone {zone}", name(node))
         }
@@ -258,9 +259,9 @@ fn node_change(change: &NodeChange, nodes: &NodeStates) -> String {
     }
 }
 
-fn addresses(moved: &[NodeAddress]) -> String {
+fn describe_addresses(moved: &[NodeAddress]) -> String {
     let addresses = moved.iter().map(|it| &it.address);
-    format!("set the addresses of {}", listed("node", addresses))
+    format!("set the addresses of {}", format_list("node", addresses))
 }
 
 fn order(order: &Order) -> String {
@@ -316,7 +317,7 @@ fn variant_label(value: &impl Debug) -> String {
 }
 
 /// Formats a list as `group 1` or `groups 1 2 3`. A long list shows its first items, and the number of the others.
-pub(super) fn listed(noun: &str, all: impl ExactSizeIterator<Item: Display>) -> String {
+pub(super) fn format_list(noun: &str, all: impl ExactSizeIterator<Item: Display>) -> String {
     let count = all.len();
     let named: String = all.take(NAMED_MAX).map(|it| format!(" {it}")).collect();
     match count {

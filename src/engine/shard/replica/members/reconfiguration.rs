@@ -30,7 +30,7 @@ const NEW_REPLICA_HURRY_NS: u64 = 20 * TICK_NS;
 /// Test: `an_empty_group_moves_in_a_few_round_trips`.
 const CHANGE_HURRY_TICKS: u64 = 100;
 /// The number of ticks between two reports of a configuration that group 0 has not acknowledged.
-const REPORT_PAUSE_TICKS: u64 = 100;
+const REPORT_INTERVAL_TICKS: u64 = 100;
 /// An upper bound on the size of an encoded configuration, with the maximum number of members and the longest lists of
 /// forced recoveries.
 const CONFIGURATION_BYTES_MAX: usize = 9 << 10;
@@ -91,7 +91,7 @@ impl Group {
         let Some(mut leader) = self.as_leader() else {
             return;
         };
-        let is_plain = leader.replica.configuration().is_plain();
+        let is_plain = leader.replica.configuration().fits_version_1();
         if is_plain && leader.replica.configuration_index() == Index::ZERO {
             return;
         }
@@ -99,7 +99,7 @@ impl Group {
         let former = leader.replica.committed_configuration().members();
         let former: Vec<NodeId> = former.map(|it| it.node).filter(|_| is_known).collect();
         let id = leader.id();
-        let change = leader.change(context);
+        let change = leader.ensure_change(context);
         change.former.extend(former);
         change.is_unacknowledged = is_known && id != GroupId::SYSTEM;
         change.invited_ns = None;
@@ -120,7 +120,7 @@ impl Group {
         if members.iter().any(|it| configuration.is_passive(*it))
             && let Some(mut leader) = self.as_leader()
         {
-            leader.change(context).invited_ns = None;
+            leader.ensure_change(context).invited_ns = None;
             self.advance_ticks(context);
         }
     }
@@ -153,7 +153,7 @@ impl Group {
     /// the current configuration.
     pub(crate) fn on_report_acknowledged(&mut self, actual: &Revision) {
         if let Some(leader) = self.as_leader()
-            && *actual == leader.actual()
+            && *actual == leader.committed_revision()
             && actual.index == leader.replica.configuration_index()
             && let Some(change) = &mut leader.state.reconfiguration.0
         {
@@ -198,7 +198,11 @@ impl Group {
         match leader.next_step(context) {
             None => {}
             Some(NextStep::Done) => {
-                outcome.settled = leader.change(context).request.take().map(|it| it.wanted_at);
+                outcome.settled = leader
+                    .ensure_change(context)
+                    .request
+                    .take()
+                    .map(|it| it.wanted_at);
                 leader.invite_if_due(context);
             }
             Some(NextStep::Wait(hold)) => {
@@ -257,7 +261,10 @@ impl Group {
 impl Leader<'_> {
     /// Returns the state of the membership change, and creates it if necessary. Also registers the group for periodic
     /// visits.
-    fn change<S: Environment>(&mut self, context: &mut ShardContext<S>) -> &mut MembershipChange {
+    fn ensure_change<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) -> &mut MembershipChange {
         context.housekeeping.add(self.id());
         self.state.reconfiguration.0.get_or_insert_default()
     }
@@ -266,7 +273,7 @@ impl Leader<'_> {
         self.state.reconfiguration.0.as_ref()?.request.as_ref()
     }
 
-    fn actual(&self) -> Revision {
+    fn committed_revision(&self) -> Revision {
         let history = self.replica.committed_configuration().history.clone();
         Revision::new(history, self.replica.committed_configuration_index())
     }
@@ -299,17 +306,17 @@ impl Leader<'_> {
                 // The two requests come from forked histories of group 0, so their versions cannot be compared, and the
                 // earlier sender may be gone forever. Accept the request if it was made for the committed
                 // configuration.
-                None => request.expected == self.actual(),
+                None => request.expected == self.committed_revision(),
             },
         };
         let is_current = is_current || mutant::is(Mutant::OlderStepTaken);
         if !is_current {
             return Err(Hold::Outdated);
         }
-        let actual = self.actual();
+        let actual = self.committed_revision();
         let is_repeated = request.wanted_at == *taken && request.expected.history == actual.history;
         let (id, tick) = (self.id(), context.alarms.tick());
-        let change = self.change(context);
+        let change = self.ensure_change(context);
         // The previous request is obsolete, even if the new request is refused below.
         let before = change.request.take();
         if !are_valid(&request) {
@@ -336,7 +343,7 @@ impl Leader<'_> {
         if !self.is_between_steps() || !is_allowed {
             return None;
         }
-        let change = self.change(context);
+        let change = self.ensure_change(context);
         let (mut former, requested_tick) =
             (std::mem::take(&mut change.former), change.requested_tick);
         former.sort_unstable();
@@ -395,11 +402,11 @@ impl Leader<'_> {
     /// Invites the nodes of unresponsive learners to create these replicas, unless invitations were sent recently.
     fn invite_if_due<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now_ns = context.now_ns;
-        let invited_ns = self.change(context).invited_ns;
+        let invited_ns = self.ensure_change(context).invited_ns;
         if invited_ns.is_none_or(|it| now_ns >= it + INVITATION_PAUSE_NS)
             && self.invite_all(context)
         {
-            self.change(context).invited_ns = Some(now_ns);
+            self.ensure_change(context).invited_ns = Some(now_ns);
         }
     }
 
@@ -427,7 +434,7 @@ impl Leader<'_> {
     fn is_report_due<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let is_recent = |(index, tick): (Index, u64)| {
             index == self.replica.configuration_index()
-                && context.alarms.tick() < tick + REPORT_PAUSE_TICKS
+                && context.alarms.tick() < tick + REPORT_INTERVAL_TICKS
         };
         let is_due =
             |it: &MembershipChange| it.is_unacknowledged && !it.reported.is_some_and(is_recent);
@@ -445,7 +452,7 @@ impl Leader<'_> {
         let mut report = Report::default();
         report.group = self.id();
         report.stamp = self.identity.description().stamp;
-        report.actual = self.actual();
+        report.actual = self.committed_revision();
         report.leader = context.node;
         report.is_joint = configuration.is_joint();
         report.is_settled = outcome.settled.is_some();
@@ -458,7 +465,7 @@ impl Leader<'_> {
             } else if configuration.is_passive(member.number) {
                 report.passive.push((member.number, member.node));
             } else {
-                report.learners.push(self.filling_of(member));
+                report.learners.push(self.fill_progress_of(member));
             }
         }
         if let Some(change) = &mut self.state.reconfiguration.0 {
@@ -467,7 +474,7 @@ impl Leader<'_> {
         context.steps.send(to, StepWord::Report(report));
     }
 
-    fn filling_of(&self, member: Member) -> Filling {
+    fn fill_progress_of(&self, member: Member) -> Filling {
         let known = self
             .replica
             .progress()

@@ -170,7 +170,7 @@ impl Leader<'_> {
         // replaced in turn.
         let is_requested = |exchange: &PendingReplacement| match request.replica {
             Some(replica) => replica < exchange.new.number,
-            None => !self.must_go_first(exchange),
+            None => !self.must_restart(exchange),
         };
         if let Some(exchange) = exchange.filter(is_requested) {
             return Ok(Plan::Answer(self.progress_of(exchange)));
@@ -216,7 +216,7 @@ impl Leader<'_> {
     /// * It waits for a newer replacement.
     /// * Its new replica does not respond yet.
     /// * Its old voter no longer counts for a quorum.
-    fn must_go_first(&self, exchange: &PendingReplacement) -> bool {
+    fn must_restart(&self, exchange: &PendingReplacement) -> bool {
         let is_lost = |old: Member| !self.counts_for_quorum(&old, Index::ZERO);
         is_overtaken(self.replica.configuration(), exchange.new.number)
             && self.step_of(*exchange) == ReplaceStep::Birth

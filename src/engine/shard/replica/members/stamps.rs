@@ -150,7 +150,7 @@ impl Group {
     ///
     /// A replica of a recovered group also asks a node that has reported a mismatch, if the message is addressed to
     /// this replica's number. The node may have got a new replica since that report.
-    pub(crate) fn must_ask(&self, envelope: &Envelope, node: NodeId) -> bool {
+    pub(crate) fn must_ask_stamp(&self, envelope: &Envelope, node: NodeId) -> bool {
         let stamps = &self.stamps;
         let is_for_this = envelope.to == self.replica.number() && stamps.history != 0;
         stamps.is_unreported(node) || is_for_this && !stamps.is_same(node)
@@ -260,7 +260,7 @@ fn send_stamps<S: Environment>(
     ids: &[GroupId],
     asks: bool,
 ) {
-    if context.peers.offer_of(peer.node) < Some(Rules::HEALING) {
+    if context.peers.newest_rules_of(peer.node) < Some(Rules::HEALING) {
         return;
     }
     let (mut stamps, mut frames) = (Vec::new(), Vec::new());

@@ -66,7 +66,7 @@ impl Headroom {
     /// Returns the space that is available for checkpoints, if it is less than `percent` percent of what they need.
     /// Returns `None` otherwise. Also returns `None` if the checkpoints fit into one segment, the log is already full,
     /// or the disk has not been measured.
-    fn space_below<D: Disk>(&self, log: &Log<D>, percent: u64) -> Option<u64> {
+    fn space_if_below<D: Disk>(&self, log: &Log<D>, percent: u64) -> Option<u64> {
         let space_bytes =
             disk::usable_bytes(self.free_bytes? + log.spare_bytes(), log.segment_bytes());
         let is_large = self.needed_bytes > log.segment_bytes();
@@ -78,7 +78,7 @@ impl Headroom {
 
     /// Returns whether there is enough space for optional checkpoints, which are not needed to shrink the log.
     pub(crate) fn is_ample<D: Disk>(&self, log: &Log<D>) -> bool {
-        log.space_level() == SpaceLevel::Free && self.space_below(log, 125).is_none()
+        log.space_level() == SpaceLevel::Free && self.space_if_below(log, 125).is_none()
     }
 
     /// Returns the groups that should take a checkpoint now, because a later one may not fit.
@@ -87,7 +87,7 @@ impl Headroom {
         groups: &Groups,
         log: &Log<D>,
     ) -> Vec<GroupId> {
-        let Some(space_bytes) = self.space_below(log, 150) else {
+        let Some(space_bytes) = self.space_if_below(log, 150) else {
             return Vec::new();
         };
         let is_worth = |group: &Group| {
@@ -104,7 +104,7 @@ impl Headroom {
 
     /// Returns a warning for `health` if the states have nearly outgrown the disk.
     pub(crate) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
-        let space_bytes = self.space_below(&context.log, 125)?;
+        let space_bytes = self.space_if_below(&context.log, 125)?;
         let text = format!(
             "the next checkpoints need about {} MiB, and there is room for {} MiB",
             self.needed_bytes >> 20,

@@ -29,16 +29,16 @@ use margay_wire::peer::room;
 #[derive(Debug)]
 pub(crate) struct SpaceStatus {
     /// Whether the log had space for ordinary commands.
-    is_free: bool,
+    has_log_space: bool,
     has_memory: bool,
-    /// When `is_free` or `has_memory` last changed.
+    /// When `has_log_space` or `has_memory` last changed.
     changed_ns: Option<u64>,
 }
 
 impl Default for SpaceStatus {
     fn default() -> Self {
         Self {
-            is_free: true,
+            has_log_space: true,
             has_memory: true,
             changed_ns: None,
         }
@@ -47,13 +47,13 @@ impl Default for SpaceStatus {
 
 impl SpaceStatus {
     /// Returns whether the log had space for commands at the last check.
-    pub(crate) fn is_free(&self) -> bool {
-        self.is_free
+    pub(crate) fn has_log_space(&self) -> bool {
+        self.has_log_space
     }
 
     /// Returns whether both the log and memory had space for commands at the last check.
     pub(crate) fn takes_commands(&self) -> bool {
-        self.is_free && self.has_memory
+        self.has_log_space && self.has_memory
     }
 
     /// Checks whether the log or memory has become full, or has space again. Notifies the peers of a change, and logs a
@@ -65,9 +65,9 @@ impl SpaceStatus {
         damaged: &[DamagedGroup],
     ) {
         let has_space = takes_commands(&context.log);
-        let before = (self.is_free, self.has_memory);
-        (self.is_free, self.has_memory) = (has_space, !context.memory.is_full());
-        if before != (self.is_free, self.has_memory) {
+        let before = (self.has_log_space, self.has_memory);
+        (self.has_log_space, self.has_memory) = (has_space, !context.memory.is_full());
+        if before != (self.has_log_space, self.has_memory) {
             self.changed_ns = Some(context.now_ns);
             self.send(context, None);
         }
@@ -86,7 +86,9 @@ impl SpaceStatus {
         let is_lasting = self
             .changed_ns
             .is_none_or(|it| context.now_ns - it >= FULL_MEMORY_HAND_OVER_NS);
-        if (!self.is_free || (!self.has_memory && is_lasting)) && context.peers.is_any_free() {
+        if (!self.has_log_space || (!self.has_memory && is_lasting))
+            && context.peers.has_any_space()
+        {
             for group in groups.values_mut() {
                 if group.is_leading() {
                     group.hand_over_if_full(context);

@@ -34,7 +34,7 @@ pub(super) struct DiskWatch {
 impl DiskWatch {
     /// Records the progress of the log, and returns for how many ticks the disk has completed none of the writes in
     /// flight.
-    pub(crate) fn measure_silence(
+    pub(crate) fn record_progress(
         &mut self,
         durable: Sequence,
         is_writing: bool,
@@ -71,7 +71,7 @@ impl DiskWatch {
         let log = &context.log;
         let tick = context.alarms.tick();
         let before_ns = self.silent_ns;
-        let silent = self.measure_silence(log.durable(), log.is_writing(), tick);
+        let silent = self.record_progress(log.durable(), log.is_writing(), tick);
         if self.silent_ns == 0 && before_ns >= SLOW_NS {
             let (shard, ms) = (context.facts.shard, before_ns / 1_000_000);
             let text = format!(

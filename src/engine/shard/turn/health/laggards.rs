@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 ///
 /// A member counts as behind only if it lacks entries that were committed before the previous check, because newer
 /// entries may still be in flight.
-pub(super) const PAUSE_NS: u64 = 1_000_000_000;
+pub(super) const CHECK_INTERVAL_NS: u64 = 1_000_000_000;
 
 /// The number of entries that one node lacks, and the number of groups in which it is behind. Only groups that this
 /// shard leads are counted.
@@ -74,8 +74,8 @@ impl Laggards {
 const SILENT_TICKS: u32 = 200;
 
 impl Health {
-    /// Measures the lag of the members of the groups that this shard leads, at most once in `PAUSE_NS`. Also logs
-    /// lagging members and disk problems when they first appear.
+    /// Measures the lag of the members of the groups that this shard leads, at most once in `CHECK_INTERVAL_NS`. Also
+    /// logs lagging members and disk problems when they first appear.
     pub(super) fn check_lasting_problems<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -83,7 +83,9 @@ impl Health {
     ) {
         let now_ns = context.now_ns;
         let sampled_ns = self.laggards.sampled_ns;
-        if sampled_ns.is_some_and(|sampled_ns| now_ns.saturating_sub(sampled_ns) < PAUSE_NS) {
+        if sampled_ns
+            .is_some_and(|sampled_ns| now_ns.saturating_sub(sampled_ns) < CHECK_INTERVAL_NS)
+        {
             return;
         }
         self.laggards = Laggards {

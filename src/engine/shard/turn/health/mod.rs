@@ -106,7 +106,7 @@ impl Health {
         }
         self.forecast.update(groups, context, repairs);
         self.check_lasting_problems(groups, context);
-        self.links.check(context);
+        self.links.refresh(context);
     }
 }
 
@@ -163,8 +163,8 @@ impl<S: Environment> Shard<S> {
         reasons.extend(self.health.headroom.reason(&self.context));
         reasons.extend(self.health.laggards.reasons(&self.groups, &self.context));
         reasons.extend(self.twins.reasons(&self.context));
-        reasons.extend(self.changes.stuck());
-        reasons.extend(self.changes.short_groups());
+        reasons.extend(self.changes.stuck_warnings());
+        reasons.extend(self.changes.lacking_voter_warning());
         reasons.extend(self.groups.values().filter_map(|it| full_reason(own, it)));
         reasons.extend(
             self.groups
@@ -206,7 +206,7 @@ impl<S: Environment> Shard<S> {
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let intact = self.groups.keys();
         let here = intact.chain(damaged).map(|group| (group, None));
-        let left = self.tombstones.left_groups();
+        let left = self.tombstones.removed_groups();
         let left = left.map(|(group, greatest)| (group, Some(greatest)));
         left.chain(here).collect()
     }

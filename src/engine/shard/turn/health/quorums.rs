@@ -52,7 +52,7 @@ impl LinkWatch {
     }
 
     /// Updates the tick at which each peer was last heard. Called periodically, and before each report.
-    pub(super) fn check<S: Environment>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn refresh<S: Environment>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();
         let heard = |peer: PeerId| match context.peers.link_heard_tick(peer) {
             // The first cluster version has no link heartbeats, so any open link counts as heard.
@@ -72,7 +72,7 @@ pub(super) fn quorums_part<S: Environment>(
     context: &ShardContext<S>,
 ) -> QuorumsReport {
     let mut report = QuorumsReport::default();
-    watch.check(context);
+    watch.refresh(context);
     for (peer, heard_tick) in &watch.heard_ticks {
         if context.alarms.tick() >= heard_tick + SILENT_TICKS + context.timing.extra_ticks() {
             report.silent.push((context.facts.shard, peer.node));

@@ -30,7 +30,7 @@ pub struct ShardSample {
     pub is_rewriting: bool,
     /// The number of replicas that were found on disk at startup, and whose state machines are still being loaded or
     /// replaying the log.
-    pub unbuilt: usize,
+    pub starting_replicas: usize,
     /// The other nodes, each with its address and whether it is responsive. Only shard 0 fills this in.
     pub peers: BTreeMap<NodeId, (String, bool)>,
     /// The shard's event counters.
@@ -195,7 +195,7 @@ impl<S: Environment> Shard<S> {
             is_stopping: self.is_stopping(),
             is_disk_hung: self.health.disk_watch.reason(&self.context).is_some(),
             is_rewriting: self.repairs.is_rewriting(context),
-            unbuilt: self.builds.starting_count(&self.groups),
+            starting_replicas: self.builds.starting_count(&self.groups),
             peers: peers.collect(),
             counts: context.meters.counts().clone(),
             turns: self.turns,

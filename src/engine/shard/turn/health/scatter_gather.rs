@@ -37,7 +37,7 @@ pub(super) struct ScatterGather {
     /// receives the query.
     versions: Rc<Versions>,
     /// The tick at which the gather times out.
-    until_ticks: u64,
+    deadline_tick: u64,
 }
 
 impl ScatterGather {
@@ -45,7 +45,7 @@ impl ScatterGather {
     pub(super) fn silent(&self, siblings: impl Iterator<Item = ShardId>) -> Vec<HealthReason> {
         let silent = siblings.filter(|shard| !self.parts.contains_key(shard));
         silent
-            .map(|shard| reason(shard, Code::ShardSilent, None, SILENT.to_owned()))
+            .map(|shard| reason(shard, Code::ShardSilent, None, SILENT_TEXT.to_owned()))
             .collect()
     }
 }
@@ -86,7 +86,7 @@ impl ScatterGathers {
 }
 
 /// The text with which `margay health` reports a shard that does not answer.
-const SILENT: &str = "no answer for a second: it hangs, or is still recovering its log";
+const SILENT_TEXT: &str = "no answer for a second: it hangs, or is still recovering its log";
 
 impl<S: Environment> Shard<S> {
     /// Starts a gather whose response goes to `to`.
@@ -98,7 +98,7 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Starts one gather for several requesters. Refuses all of them if too many gathers are in progress.
-    pub(crate) fn gather_for(&mut self, to: Vec<Requester>, query: GatherQuery) {
+    pub(crate) fn gather_or_refuse(&mut self, to: Vec<Requester>, query: GatherQuery) {
         let all = to.clone();
         if let Err(refusal) = self.begin_gather(to, query) {
             refuse_all(&mut self.context, &all, &refusal);
@@ -111,7 +111,7 @@ impl<S: Environment> Shard<S> {
             query,
             parts: BTreeMap::new(),
             versions: Rc::clone(&self.context.versions),
-            until_ticks: self.context.alarms.tick() + GATHER_TIMEOUT_TICKS,
+            deadline_tick: self.context.alarms.tick() + GATHER_TIMEOUT_TICKS,
         })?;
         for shard in self.context.siblings() {
             if self.health.gathers.unanswered.try_reserve(shard, 1) {
@@ -167,7 +167,7 @@ impl<S: Environment> Shard<S> {
         let now = self.context.alarms.tick();
         let late = self.health.gathers.open.iter();
         let late: Vec<u64> = late
-            .filter(|(_, gather)| gather.until_ticks <= now)
+            .filter(|(_, gather)| gather.deadline_tick <= now)
             .map(|(number, _)| *number)
             .collect();
         late.into_iter().for_each(|number| self.end_gather(number));
@@ -250,10 +250,10 @@ impl<S: Environment> Shard<S> {
 
     /// Starts a gather for the pending requests for the cluster map (the locations and leaders of the groups). All
     /// these requests share one gather, so the shards are asked for their leaders only once.
-    pub(crate) fn answer_maps(&mut self) {
+    pub(crate) fn gather_for_maps(&mut self) {
         let due = self.context.deferred.take_maps();
         if !due.is_empty() {
-            self.gather_for(due, GatherQuery::Leaders);
+            self.gather_or_refuse(due, GatherQuery::Leaders);
         }
     }
 }
@@ -284,7 +284,7 @@ mod tests {
             query: GatherQuery::Leaders,
             parts: BTreeMap::new(),
             versions: Rc::default(),
-            until_ticks: 1,
+            deadline_tick: 1,
         }
     }
 

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// The interval between two checks of the log and its disk. A check visits all groups, and there may be thousands.
-pub(super) const PAUSE_NS: u64 = 10_000_000_000;
+pub(super) const CHECK_INTERVAL_NS: u64 = 10_000_000_000;
 
 /// A log that has not grown for this long counts as no longer growing. The time is long because a log grows in steps of
 /// whole segment files.
@@ -59,9 +59,9 @@ pub(super) struct SpaceForecast {
     pub(super) sampled_ns: Option<u64>,
     holders: BTreeSet<LogHolder>,
     /// The size of the log when the measurement began.
-    since: Option<LogSize>,
+    baseline: Option<LogSize>,
     /// The size of the log when it was last seen to have grown.
-    grown: Option<LogSize>,
+    last_growth: Option<LogSize>,
     pub(super) free_bytes: Option<u64>,
 }
 
@@ -69,37 +69,39 @@ impl SpaceForecast {
     /// Records the size of the log. Growth after a period without growth starts a new measurement, because earlier
     /// growth says nothing about the current rate.
     fn record_size(&mut self, now: LogSize) {
-        let since = *self.since.get_or_insert(now);
-        let grown = *self.grown.get_or_insert(since);
-        if now.used_bytes > grown.used_bytes {
-            if now.at_ns - grown.at_ns > NO_GROWTH_NS {
-                self.since = Some(LogSize {
-                    used_bytes: grown.used_bytes,
+        let baseline = *self.baseline.get_or_insert(now);
+        let last_growth = *self.last_growth.get_or_insert(baseline);
+        if now.used_bytes > last_growth.used_bytes {
+            if now.at_ns - last_growth.at_ns > NO_GROWTH_NS {
+                self.baseline = Some(LogSize {
+                    used_bytes: last_growth.used_bytes,
                     ..now
                 });
             }
-            self.grown = Some(now);
+            self.last_growth = Some(now);
         }
     }
 
     /// Returns how many seconds the free space lasts at the current rate of growth. Returns `None` if the log is not
     /// growing, was not measured for long enough, or has space for longer than `HORIZON_SECONDS`.
     fn seconds_left(&self, now: LogSize, free_bytes: u64) -> Option<u64> {
-        let since = self.since?;
-        let watched_ns = now.at_ns.saturating_sub(since.at_ns);
-        if watched_ns < PAUSE_NS || now.at_ns.saturating_sub(self.grown?.at_ns) > NO_GROWTH_NS {
+        let baseline = self.baseline?;
+        let watched_ns = now.at_ns.saturating_sub(baseline.at_ns);
+        if watched_ns < CHECK_INTERVAL_NS
+            || now.at_ns.saturating_sub(self.last_growth?.at_ns) > NO_GROWTH_NS
+        {
             return None;
         }
         // `used_bytes` counts whole segment files, so a small write that begins a new file looks like large growth. Cap
         // the growth at the bytes that were actually written.
-        let grown_bytes = now.used_bytes.saturating_sub(since.used_bytes);
-        let grown_bytes = grown_bytes.min(now.written_bytes - since.written_bytes);
+        let grown_bytes = now.used_bytes.saturating_sub(baseline.used_bytes);
+        let grown_bytes = grown_bytes.min(now.written_bytes - baseline.written_bytes);
         let seconds = seconds_at_pace(free_bytes, grown_bytes, watched_ns);
         seconds.filter(|seconds| *seconds <= HORIZON_SECONDS)
     }
 
-    /// Checks, at most once in `PAUSE_NS`, whether a group or a node keeps the log from shrinking. If so, records the
-    /// size of the log and starts a query for the free disk space.
+    /// Checks, at most once in `CHECK_INTERVAL_NS`, whether a group or a node keeps the log from shrinking. If so,
+    /// records the size of the log and starts a query for the free disk space.
     pub(super) fn update<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -108,7 +110,9 @@ impl SpaceForecast {
     ) {
         let now_ns = context.now_ns;
         let sampled_ns = self.sampled_ns;
-        if sampled_ns.is_some_and(|sampled_ns| now_ns.saturating_sub(sampled_ns) < PAUSE_NS) {
+        if sampled_ns
+            .is_some_and(|sampled_ns| now_ns.saturating_sub(sampled_ns) < CHECK_INTERVAL_NS)
+        {
             return;
         }
         // A machine that is waiting to receive its state does not count as stopped. It holds back no entries, and the
@@ -123,7 +127,7 @@ impl SpaceForecast {
             .collect();
         self.sampled_ns = Some(now_ns);
         if self.holders.is_empty() {
-            (self.since, self.grown) = (None, None);
+            (self.baseline, self.last_growth) = (None, None);
             return;
         }
         let now = log_size(context);
@@ -189,24 +193,25 @@ mod tests {
         let left =
             |log: &SpaceForecast, at_ns, bytes| log.seconds_left(reading(at_ns, bytes), 5_000);
         log.record_size(reading(0, 100));
-        assert_eq!(left(&log, PAUSE_NS - 1, 200), None, "too early");
-        assert_eq!(left(&log, PAUSE_NS, 100), None, "it does not grow");
-        log.record_size(reading(PAUSE_NS, 200));
-        assert_eq!(left(&log, PAUSE_NS, 200), Some(500));
-        let later_ns = 2 * PAUSE_NS + NO_GROWTH_NS;
+        assert_eq!(left(&log, CHECK_INTERVAL_NS - 1, 200), None, "too early");
+        assert_eq!(left(&log, CHECK_INTERVAL_NS, 100), None, "it does not grow");
+        log.record_size(reading(CHECK_INTERVAL_NS, 200));
+        assert_eq!(left(&log, CHECK_INTERVAL_NS, 200), Some(500));
+        let later_ns = 2 * CHECK_INTERVAL_NS + NO_GROWTH_NS;
         assert_eq!(left(&log, later_ns, 200), None, "it grows no more");
         log.record_size(reading(later_ns, 300));
-        assert_eq!(left(&log, later_ns + PAUSE_NS, 300), Some(500));
+        assert_eq!(left(&log, later_ns + CHECK_INTERVAL_NS, 300), Some(500));
     }
 
     #[test]
     fn an_idle_log_that_begins_another_segment_does_not_grow_by_all_of_it() {
         let mut log = SpaceForecast::default();
-        let [before, after] = [(0, 8, 400), (PAUSE_NS, 16, 600)].map(|(at_ns, mib, kib)| LogSize {
-            at_ns,
-            used_bytes: mib << 20,
-            written_bytes: kib << 10,
-        });
+        let [before, after] =
+            [(0, 8, 400), (CHECK_INTERVAL_NS, 16, 600)].map(|(at_ns, mib, kib)| LogSize {
+                at_ns,
+                used_bytes: mib << 20,
+                written_bytes: kib << 10,
+            });
         log.record_size(before);
         log.record_size(after);
         assert_eq!(log.seconds_left(after, 70 << 30), None);

@@ -147,7 +147,7 @@ fn group_status<S: Environment>(context: &ShardContext<S>, group: &Group) -> Gro
         role: if group.machine.has_stopped() || replica.standing() != Standing::Intact {
             ReplicaRole::Inactive
         } else {
-            role(replica.role(), is_voter)
+            reported_role(replica.role(), is_voter)
         },
         term: replica.term(),
         leader: group.routing().leader_node(),
@@ -179,7 +179,7 @@ fn milliseconds(ticks: Ticks) -> u64 {
     u64::from(ticks.number()) * (TICK_NS / 1_000_000)
 }
 
-fn role(role: Role, is_voter: bool) -> ReplicaRole {
+fn reported_role(role: Role, is_voter: bool) -> ReplicaRole {
     match role {
         Role::Follower if is_voter => ReplicaRole::Follower,
         Role::Follower => ReplicaRole::Passive,

@@ -6,8 +6,10 @@
 use crate::limits::{WRITE_DELAYS_REPEAT_NS, WRITE_DELAYS_WINDOW_NS};
 use crate::shard::parts::meters::Meters;
 
-const BUDGET: &str = "its budget: raise disk.iops and disk.bandwidth if the device can do more";
-const DEVICE: &str = "the device, within its budget: disk.iops or disk.bandwidth may be too high";
+const BUDGET_CAUSE: &str =
+    "its budget: raise disk.iops and disk.bandwidth if the device can do more";
+const DEVICE_CAUSE: &str =
+    "the device, within its budget: disk.iops or disk.bandwidth may be too high";
 
 #[derive(Debug, Default)]
 pub(super) struct WriteDelays {
@@ -27,7 +29,7 @@ impl WriteDelays {
         }
         self.since_ns = now_ns;
         let (budget_ns, device_ns) = meters.take_delays_ns();
-        let (delayed_ns, cause) = (budget_ns, BUDGET).max((device_ns, DEVICE));
+        let (delayed_ns, cause) = (budget_ns, BUDGET_CAUSE).max((device_ns, DEVICE_CAUSE));
         let is_known = self
             .reported
             .is_some_and(|it| it.0 == cause && now_ns - it.1 < WRITE_DELAYS_REPEAT_NS);

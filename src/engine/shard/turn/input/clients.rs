@@ -49,7 +49,10 @@ impl<S: Environment> Shard<S> {
     /// and before the first frame. A connection without a principal is not subject to access control.
     pub fn on_client_principal(&mut self, connection: ConnectionId, principal: Principal) {
         let origins = &mut self.context.origins;
-        let address = origins.of(connection).unwrap_or_default().to_owned();
+        let address = origins
+            .address_of(connection)
+            .unwrap_or_default()
+            .to_owned();
         let principal = Some(principal);
         origins.on_open(connection, Origin { address, principal });
     }
@@ -92,7 +95,7 @@ impl<S: Environment> Shard<S> {
             return Err(Refusal::BadRequest);
         }
         let decoded = DecodedRequest::decode(frame);
-        if !self.forward(connection, frame, &decoded)? {
+        if !self.forward_if_remote(connection, frame, &decoded)? {
             self.dispatch_client_frame(connection, frame, decoded);
             self.serve_if_many();
         }
@@ -109,7 +112,7 @@ impl<S: Environment> Shard<S> {
         if group == GroupId::SYSTEM {
             return Err(Refusal::BadRequest);
         }
-        let (group, context) = self.enter(group)?;
+        let (group, context) = self.group_for_request(group)?;
         if group.machine.host.is_closed() {
             return Err(group.refusal_while_closed());
         }
@@ -154,7 +157,7 @@ impl<S: Environment> Shard<S> {
                 ClientRequest::Listen(listen) => self.on_listen(to, EventRoute::Leader, listen),
                 ClientRequest::LooseCommand(command) => {
                     let group = command.group;
-                    let taken = self.on_loose_command(to, command);
+                    let taken = self.on_sessionless_command(to, command);
                     taken.map_err(|refusal| self.tombstones.redirect_refusal(group, refusal))
                 }
                 ClientRequest::Query(query) => self.on_query(to, query, QueryOption::Plain),
@@ -190,21 +193,25 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Returns the session that is attached to the requester's connection under `number`.
-    fn attached(&self, to: Requester, number: AttachmentNumber) -> Result<Attachment, Refusal> {
+    fn find_attachment(
+        &self,
+        to: Requester,
+        number: AttachmentNumber,
+    ) -> Result<Attachment, Refusal> {
         let found = self.context.attachments.find(to.connection, number.0);
         found.ok_or(Refusal::UnknownAttachment)
     }
 
     fn on_command(&mut self, to: Requester, command: Command<'_>) -> Result<(), Refusal> {
-        let attachment = self.attached(to, command.attachment)?;
+        let attachment = self.find_attachment(to, command.attachment)?;
         self.groups
             .prefetch_for_command(&self.context, attachment.group);
-        let (group, context) = self.enter(attachment.group)?;
+        let (group, context) = self.group_for_request(attachment.group)?;
         group.on_command(context, to, &attachment, command.payload);
         Ok(())
     }
 
-    fn on_loose_command(
+    fn on_sessionless_command(
         &mut self,
         to: Requester,
         command: LooseCommand<'_>,
@@ -221,20 +228,20 @@ impl<S: Environment> Shard<S> {
         route: EventRoute,
         listen: Listen,
     ) -> Result<(), Refusal> {
-        let attachment = self.attached(to, listen.attachment)?;
-        let (group, context) = self.enter(attachment.group)?;
+        let attachment = self.find_attachment(to, listen.attachment)?;
+        let (group, context) = self.group_for_request(attachment.group)?;
         group.on_listen(context, to, route, attachment.session, &listen)
     }
 
     fn on_receipt(&mut self, to: Requester, receipt: Receipt) -> Result<(), Refusal> {
-        let attachment = self.attached(to, receipt.listen.attachment)?;
-        let (group, context) = self.enter(attachment.group)?;
+        let attachment = self.find_attachment(to, receipt.listen.attachment)?;
+        let (group, context) = self.group_for_request(attachment.group)?;
         group.on_receipt(context, to, attachment.session, &receipt)
     }
 
     fn on_renew(&mut self, to: Requester, renew: Renew) -> Result<(), Refusal> {
-        let attachment = self.attached(to, renew.attachment)?;
-        let (group, context) = self.enter(attachment.group)?;
+        let attachment = self.find_attachment(to, renew.attachment)?;
+        let (group, context) = self.group_for_request(attachment.group)?;
         group.on_renew(context, to, attachment.session, renew)
     }
 
@@ -267,7 +274,7 @@ impl<S: Environment> Shard<S> {
         let session = if query.attachment == AttachmentNumber::NONE {
             None
         } else {
-            let attachment = self.attached(to, query.attachment)?;
+            let attachment = self.find_attachment(to, query.attachment)?;
             (attachment.group == query.group)
                 .then_some(Some(attachment.session))
                 .ok_or(Refusal::BadRequest)?
@@ -294,8 +301,8 @@ impl<S: Environment> Shard<S> {
     }
 
     fn on_close(&mut self, to: Requester, close: Close) -> Result<(), Refusal> {
-        let attachment = self.attached(to, close.attachment)?;
-        let (group, context) = self.enter(attachment.group)?;
+        let attachment = self.find_attachment(to, close.attachment)?;
+        let (group, context) = self.group_for_request(attachment.group)?;
         group.on_close(context, to, &attachment);
         Ok(())
     }
@@ -317,7 +324,7 @@ impl<S: Environment> Shard<S> {
                 });
                 continue;
             };
-            let (group, context) = self.enter(attachment.group)?;
+            let (group, context) = self.group_for_request(attachment.group)?;
             if let Err(code) = group.on_keep_alive(context, &attachment, &item) {
                 detached.push(Detached {
                     attachment: item.attachment,

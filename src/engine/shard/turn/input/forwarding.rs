@@ -27,7 +27,7 @@ pub(crate) struct Siblings {
     /// closes.
     pub(super) forwarded_to: BTreeMap<ConnectionId, BTreeSet<ShardId>>,
     /// For each sibling, the bytes that were forwarded to it and that it has not acknowledged.
-    pub(super) requests: SiblingWindow,
+    pub(super) unacked_bytes: SiblingWindow,
     /// For each sibling, the bytes from it that this shard has handled but not acknowledged yet.
     pub(super) consumed: BTreeMap<ShardId, ConsumedBytes>,
     /// The number of requests that siblings have forwarded to this shard.
@@ -39,7 +39,7 @@ impl Default for Siblings {
         Self {
             ready: BTreeSet::new(),
             forwarded_to: BTreeMap::new(),
-            requests: SiblingWindow::new(FORWARDED_BYTES_MAX),
+            unacked_bytes: SiblingWindow::new(FORWARDED_BYTES_MAX),
             consumed: BTreeMap::new(),
             forwarded_requests: 0,
         }
@@ -66,7 +66,8 @@ impl Siblings {
         node: Option<NodeId>,
         message: StepWord,
     ) {
-        if self.ready.contains(&shard) && self.requests.try_reserve(shard, STEP_MESSAGE_BYTES) {
+        if self.ready.contains(&shard) && self.unacked_bytes.try_reserve(shard, STEP_MESSAGE_BYTES)
+        {
             let message = SiblingPayload::Step(node, Box::new(message));
             context.send_sibling(shard, SiblingMessage(message));
         }
@@ -95,7 +96,7 @@ impl Siblings {
                 retry_after_ms: NOT_READY_RETRY_MS,
             });
         }
-        if !self.requests.try_reserve(shard, bytes.len()) {
+        if !self.unacked_bytes.try_reserve(shard, bytes.len()) {
             return Err(Refusal::Overloaded {
                 retry_after_ms: OVERLOADED_RETRY_MS,
             });

@@ -51,7 +51,7 @@ impl<S: Environment> Shard<S> {
         // Most arms yield the response frame. An arm that uses `return` sends its response itself, now or later.
         let frame = match request {
             // This node
-            Operation::NodeInfo(request) => answer(to, request, |_| Ok(self.node_info())),
+            Operation::NodeInfo(request) => respond(to, request, |_| Ok(self.node_info())),
             Operation::Status(request) => return self.gather(to, GatherQuery::Status(request)),
             Operation::Logs(_) => return self.gather(to, GatherQuery::Logs),
             Operation::Quorums(_) => return self.gather(to, GatherQuery::Quorums),
@@ -62,24 +62,26 @@ impl<S: Environment> Shard<S> {
                     query.map_or(Ok(()), |it| self.gather(to, it))
                 };
             }
-            Operation::Timing(request) => answer(to, request, |_| Ok(self.context.timing.report())),
+            Operation::Timing(request) => {
+                respond(to, request, |_| Ok(self.context.timing.report()))
+            }
             Operation::Io(request) => {
-                answer(to, request, |_| Ok(self.context.facts.driver.clone()))
+                respond(to, request, |_| Ok(self.context.facts.driver.clone()))
             }
             Operation::Security(request) => {
-                answer(to, request, |_| Ok(self.access.report().clone()))
+                respond(to, request, |_| Ok(self.access.report().clone()))
             }
-            Operation::Diagnosis(request) => answer(to, request, |_| Ok(S::diagnosis())),
+            Operation::Diagnosis(request) => respond(to, request, |_| Ok(S::diagnosis())),
             Operation::Services(request) => {
-                answer(to, request, |_| Ok(service_state(context, None).services))
+                respond(to, request, |_| Ok(service_state(context, None).services))
             }
             Operation::ServiceState(request) => {
-                answer(to, request, |it| Ok(service_state(context, it.member_of())))
+                respond(to, request, |it| Ok(service_state(context, it.member_of())))
             }
             Operation::Map(fields) => return self.route_map(to, fields),
             // The nodes of the cluster
             Operation::Claim(request) => {
-                answer(to, request, |it| Ok(founding.claim(context, manifest, &it)))
+                respond(to, request, |it| Ok(founding.claim(context, manifest, &it)))
             }
             Operation::Bootstrap(request) => {
                 if founding.on_bootstrap(context, manifest, to, &request)? {
@@ -87,21 +89,21 @@ impl<S: Environment> Shard<S> {
                 }
                 return Ok(());
             }
-            Operation::KnownNodes(request) => answer(to, request, |_| {
+            Operation::KnownNodes(request) => respond(to, request, |_| {
                 Ok(nodes.known_nodes(system, manifest, repairs, &self.leaving))
             }),
-            Operation::NodeChange(request) => answer(to, request, |it| {
+            Operation::NodeChange(request) => respond(to, request, |it| {
                 nodes::change_nodes(system, changes, manifest, it)
             }),
-            Operation::AddressesSet(request) => answer(to, request, |it| {
+            Operation::AddressesSet(request) => respond(to, request, |it| {
                 nodes.set_addresses(system, manifest, repairs, it)
             }),
-            Operation::MovesConfirm(request) => answer(to, request, |it| {
+            Operation::MovesConfirm(request) => respond(to, request, |it| {
                 nodes.confirm_moves(system, manifest, repairs, it)
             }),
-            Operation::NodeReplace(request) => answer(to, request, |it| self.replace_node(it)),
+            Operation::NodeReplace(request) => respond(to, request, |it| self.replace_node(it)),
             Operation::Types(request) => {
-                answer(to, request, |_| Ok(shapes::offers(system.context)))
+                respond(to, request, |_| Ok(shapes::machine_types(system.context)))
             }
             Operation::Upgrade(request) => return self.on_upgrade(to, &request),
             // Keyspaces (named sets of groups), and the placement of their groups
@@ -116,88 +118,94 @@ impl<S: Environment> Shard<S> {
             }
             Operation::KeyspaceDelete(request) => return keyspaces::delete(system, to, request),
             Operation::KeyspaceDetails(request) => {
-                answer(to, request, |it| keyspaces::details(system, &it))
+                respond(to, request, |it| keyspaces::details(system, &it))
             }
             Operation::KeyspaceList(request) => {
-                answer(to, request, |it| keyspaces::list(system, it))
+                respond(to, request, |it| keyspaces::list(system, it))
             }
             Operation::BackupFinished(request) => {
-                return keyspaces::note_backup(system, to, request);
+                return keyspaces::record_backup(system, to, request);
             }
             Operation::BackupTimes(request) => {
-                answer(to, request, |_| Ok(keyspaces::last_backups(groups)))
+                respond(to, request, |_| Ok(keyspaces::last_backups(groups)))
             }
-            Operation::ChangeOrder(request) => answer(to, request, |it| changes.order(system, it)),
-            Operation::ChangeList(request) => answer(to, request, |it| changes.list(system, it)),
-            Operation::Settings(request) => answer(to, request, |it| changes.settings(system, it)),
+            Operation::ChangeOrder(request) => {
+                respond(to, request, |it| changes.handle_order(system, it))
+            }
+            Operation::ChangeList(request) => respond(to, request, |it| changes.list(system, it)),
+            Operation::Settings(request) => respond(to, request, |it| changes.settings(system, it)),
             // Access control and auditing
-            Operation::AccessChange(request) => return access::change(system, to, &request),
-            Operation::AccessList(request) => answer(to, request, |_| self.access.table()),
-            Operation::Callers(request) => {
-                answer(to, request, |it| self.access.callers(&self.context, to, it))
+            Operation::AccessChange(request) => {
+                return access::propose_change(system, to, &request);
             }
-            Operation::Audit(request) => answer(to, request, |it| audit::page(system, it)),
+            Operation::AccessList(request) => respond(to, request, |_| self.access.table()),
+            Operation::Callers(request) => {
+                respond(to, request, |it| self.access.callers(&self.context, to, it))
+            }
+            Operation::Audit(request) => respond(to, request, |it| audit::page(system, it)),
             // One group
             Operation::Kept(request) => {
-                answer(to, request, |it| health::report_kept(groups, context, it))
+                respond(to, request, |it| health::report_kept(groups, context, it))
             }
-            Operation::Chain(request) => {
-                answer(to, request, |it| chain_of(self.enter(it.group)?.0))
-            }
+            Operation::Chain(request) => respond(to, request, |it| {
+                chain_of(self.group_for_request(it.group)?.0)
+            }),
             Operation::BackupStep(request) => {
-                checkpoint::end_pins(groups, context);
-                let (group, context) = self.enter(request.group)?;
+                checkpoint::expire_pins(groups, context);
+                let (group, context) = self.group_for_request(request.group)?;
                 return group.on_backup_step(context, to, request);
             }
             Operation::HoldStep(request) => {
                 return checkpoint::on_hold_step(groups, context, to, request);
             }
-            Operation::RestoreStep(request) => answer(to, request, |it| {
-                let (group, context) = self.enter(it.group)?;
+            Operation::RestoreStep(request) => respond(to, request, |it| {
+                let (group, context) = self.group_for_request(it.group)?;
                 group.restore_step(context, it)
             }),
-            Operation::ReplicaReplace(request) => answer(to, request, |it| {
-                let (group, context) = self.enter(it.group)?;
+            Operation::ReplicaReplace(request) => respond(to, request, |it| {
+                let (group, context) = self.group_for_request(it.group)?;
                 group.replace_replica(context, &it)
             }),
-            Operation::GroupTransfer(request) => answer(to, request, |it| {
-                let (group, context) = self.enter(it.group)?;
+            Operation::GroupTransfer(request) => respond(to, request, |it| {
+                let (group, context) = self.group_for_request(it.group)?;
                 group.on_transfer_request(context, it)
             }),
-            Operation::Options(request) => answer(to, request, |it| {
-                let (group, context) = self.enter(it.group)?;
+            Operation::Options(request) => respond(to, request, |it| {
+                let (group, context) = self.group_for_request(it.group)?;
                 options::answer(group, context, it)
             }),
-            Operation::GroupAcknowledge(request) => answer(to, request, |it| {
-                let (group, context) = self.enter(it.group)?;
+            Operation::GroupAcknowledge(request) => respond(to, request, |it| {
+                let (group, context) = self.group_for_request(it.group)?;
                 Ok(group.acknowledge_losses(context))
             }),
-            Operation::GroupSkip(request) => answer(to, request, |it| {
-                let (group, context) = self.enter(it.group)?;
+            Operation::GroupSkip(request) => respond(to, request, |it| {
+                let (group, context) = self.group_for_request(it.group)?;
                 group.require_leader()?.on_skip_request(context, &it)
             }),
-            Operation::SessionList(request) => answer(to, request, |it| {
-                let (group, context) = self.enter(it.group)?;
+            Operation::SessionList(request) => respond(to, request, |it| {
+                let (group, context) = self.group_for_request(it.group)?;
                 group.require_serving()?.list_sessions(context, &it)
             }),
             Operation::SessionExpire(request) => {
-                let (group, context) = self.enter(request.group)?;
+                let (group, context) = self.group_for_request(request.group)?;
                 return group
                     .require_serving()?
                     .expire_session(context, to, &request);
             }
             // Forced recovery, with which an operator lets a group continue without its quorum
-            Operation::RecoveryPromise(request) => answer(to, request, |it| {
+            Operation::RecoveryPromise(request) => respond(to, request, |it| {
                 recovery_ballot.promise(system, manifest, it)
             }),
-            Operation::RecoveryStep(request) => answer(to, request, |it| self.on_recovery_step(it)),
-            Operation::ReplicaRecover(request) => answer(to, request, |it| {
+            Operation::RecoveryStep(request) => {
+                respond(to, request, |it| self.on_recovery_step(it))
+            }
+            Operation::ReplicaRecover(request) => respond(to, request, |it| {
                 let replicas = &mut Replicas::of(groups, context, repairs);
                 self.take_overs
                     .on_step_without_ballot(replicas, &self.histories, it)
             }),
             Operation::RecoveryRestart(request) => {
-                answer(to, request, |it| self.restart_lost_group(it))
+                respond(to, request, |it| self.restart_lost_group(it))
             }
             Operation::GroupsCountOn(request) => {
                 return lost_groups::skip_group_numbers(system, to, request);
@@ -253,7 +261,7 @@ impl<S: Environment> Shard<S> {
         let id = request.group;
         let greater = self
             .recovery_ballot
-            .greater_ballot(&self.context, request.run)?;
+            .observe_run(&self.context, request.run)?;
         if self.membership.is_in_flux(&self.context, id) {
             return Err(NOT_READY);
         }
@@ -319,7 +327,7 @@ impl<S: Environment> Shard<S> {
 }
 
 /// Calls `handle` with the request, and encodes its result as a response frame.
-fn answer<R: Request>(
+fn respond<R: Request>(
     to: Requester,
     request: R,
     handle: impl FnOnce(R) -> Result<R::Answer, Refusal>,

@@ -150,7 +150,7 @@ impl<S: Environment> Shard<S> {
                         let from = group.counted_as(from);
                         group.on_message(&mut self.context, from, message);
                         self.serve_if_many();
-                    } else if group.must_ask(&envelope, peer.node) {
+                    } else if group.must_ask_stamp(&envelope, peer.node) {
                         stamps::ask_for_stamp(
                             &self.groups,
                             &mut self.context,
@@ -260,7 +260,7 @@ impl<S: Environment> Shard<S> {
     /// Returns the frame to send to a node of this cluster when either side has refused the connection. The frame
     /// contains this node's table of nodes. The result is empty if there is nothing to send.
     pub fn introduction(&self) -> Vec<u8> {
-        self.nodes.introduction(&self.context)
+        self.nodes.table_frame(&self.context)
     }
 
     /// Handles the [`Shard::introduction`] of another node, which has arrived on a refused connection.
@@ -275,11 +275,11 @@ impl<S: Environment> Shard<S> {
     /// Handles the introduction of a node that has dialed this node.
     ///
     /// A caller is trusted less than a node that this node has dialed, because it may run on a copy of a data
-    /// directory. Its table is refused if `nodes::recovered_copy` concludes that it comes from a forced recovery of
+    /// directory. Its table is refused if `nodes::find_copied_node` concludes that it comes from a forced recovery of
     /// such a copy. Adopting that table would shut down the real nodes.
     pub fn on_introduction_of_caller(&mut self, frame: &AnyFrame<'_>) {
         if let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
-            && let Some(node) = nodes::recovered_copy(&self.context, &table)
+            && let Some(node) = nodes::find_copied_node(&self.context, &table)
         {
             return self.twins.on_recovered_copy(&mut self.context, node);
         }

@@ -39,7 +39,7 @@ enum OwningShard {
     /// Another shard.
     At(ShardId),
     /// The frame is a keep-alive for sessions that are not all on this shard. Holds the items for each shard.
-    Spread(BTreeMap<ShardId, Vec<KeepAliveItem>>),
+    Several(BTreeMap<ShardId, Vec<KeepAliveItem>>),
 }
 
 impl<S: Environment> Shard<S> {
@@ -57,7 +57,7 @@ impl<S: Environment> Shard<S> {
                 self.on_forwarded_frames(connection, &bytes);
             }
             Payload::Consumed(taken) => {
-                self.siblings.requests.release(from, taken.requests);
+                self.siblings.unacked_bytes.release(from, taken.requests);
                 context.outbox.on_answers_consumed(from, taken.answers);
             }
             Payload::Origin(connection, origin) => context.origins.on_open(connection, *origin),
@@ -74,7 +74,7 @@ impl<S: Environment> Shard<S> {
                 nodes::on_membership(context, &mut self.manifest, *manifest, nodes)
             }
             Payload::ReplicasHeld { revision, count } => {
-                self.leaving.on_held(from, revision, count)
+                self.leaving.on_replica_count(from, revision, count)
             }
             Payload::Versions(new) => {
                 versions::adopt(groups, context, &self.space, self.repairs.damaged(), new)
@@ -83,7 +83,7 @@ impl<S: Environment> Shard<S> {
             Payload::LargestStates(largest) => context.memory.on_largest_states(from, largest),
             Payload::DiskRollback => context.rollback.on_rollback_reported_by_sibling(),
             Payload::CreationsDoubted(up_to) => context.rollback.doubt_up_to(up_to),
-            Payload::Access(table) => self.access.follow(context, table),
+            Payload::Access(table) => self.access.enforce(context, table),
             Payload::Audit(record) => self.audit.record(context, *record),
             Payload::Timing(order) => timeouts::on_order(groups, context, order),
             Payload::TimingChanged(change) => {
@@ -93,7 +93,7 @@ impl<S: Environment> Shard<S> {
             Payload::FormatRaised(written) => {
                 context.format.on_written(written);
             }
-            Payload::Census(census, last_group) => self.follow_census(census, last_group),
+            Payload::Census(census, last_group) => self.adopt_census(census, last_group),
             Payload::Create(replicas) => self.on_create(replicas),
             Payload::CreateEmpty(new_replica) => self.create_empty(*new_replica),
             Payload::CreationsLogged(groups) => self.on_logged(&groups),
@@ -150,7 +150,7 @@ impl<S: Environment> Shard<S> {
     ///
     /// # Errors
     /// Fails if a shard that the frame belongs to is not ready or is overloaded.
-    pub(crate) fn forward(
+    pub(crate) fn forward_if_remote(
         &mut self,
         connection: ConnectionId,
         frame: &AnyFrame<'_>,
@@ -166,14 +166,14 @@ impl<S: Environment> Shard<S> {
                 bytes.extend_from_slice(frame.body);
                 if !self
                     .map_fallback
-                    .hold_for_first(&mut self.context, connection, frame, &bytes)
+                    .hold_and_ping(&mut self.context, connection, frame, &bytes)
                 {
                     self.siblings
                         .forward_to(&mut self.context, shard, connection, bytes)?;
                 }
                 Ok(true)
             }
-            OwningShard::Spread(items) => {
+            OwningShard::Several(items) => {
                 let mut refused = None;
                 for (shard, items) in items {
                     let mut bytes = Vec::new();
@@ -248,7 +248,7 @@ impl<S: Environment> Shard<S> {
         let own = self.context.facts.shard;
         match spread.keys().all(|shard| *shard == own) {
             true => OwningShard::Here,
-            false => OwningShard::Spread(spread),
+            false => OwningShard::Several(spread),
         }
     }
 
@@ -260,7 +260,7 @@ impl<S: Environment> Shard<S> {
         // If the map is not available now, the siblings keep their current copies.
         let _ = self
             .map_fallback
-            .copy_map(&mut SystemGroup::of(&mut self.groups, &mut self.context));
+            .send_map_copies(&mut SystemGroup::of(&mut self.groups, &mut self.context));
         if let Some(copy) = self
             .map_fallback
             .copy_if_overdue(self.context.alarms.tick())

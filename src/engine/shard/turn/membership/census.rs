@@ -47,15 +47,15 @@ impl<S: Environment> Shard<S> {
             return;
         };
         self.membership
-            .compare_history(&mut self.context, &self.manifest, &census);
+            .check_for_lost_entries(&mut self.context, &self.manifest, &census);
         let census = Arc::new(census);
         self.context
             .notify_siblings(|| SiblingPayload::Census(Arc::clone(&census), last_group));
-        self.follow_census(census, last_group);
+        self.adopt_census(census, last_group);
     }
 
     /// Stores a new census, and compares all replicas of this shard with it.
-    pub(crate) fn follow_census(&mut self, census: Arc<Census>, last_group: GroupId) {
+    pub(crate) fn adopt_census(&mut self, census: Arc<Census>, last_group: GroupId) {
         self.context.inventory.set_census(census, last_group);
         self.reconcile_all();
     }
@@ -92,7 +92,7 @@ impl<S: Environment> Shard<S> {
             self.remove_replica(group);
         }
         self.membership.has_pending_removals |=
-            !self.tombstones.drop_those_of_deleted(&mut self.context);
+            !self.tombstones.drop_for_deleted_groups(&mut self.context);
         self.membership.report_deleted(&mut self.context);
     }
 
@@ -160,9 +160,10 @@ impl<S: Environment> Shard<S> {
     /// the replica that a forced recovery has produced. Returns whether the replica was removed, which needs space in
     /// the log.
     pub(crate) fn discard_replica(&mut self, group: GroupId) -> bool {
-        let deleted = self.membership.deleted;
+        let deleted = self.membership.unreported_deletions;
         self.remove_replica(group);
-        let is_removed = std::mem::replace(&mut self.membership.deleted, deleted) > deleted;
+        let is_removed =
+            std::mem::replace(&mut self.membership.unreported_deletions, deleted) > deleted;
         if is_removed && self.repairs.damaged().is_empty() {
             self.context.log.release_held_segments();
         }
@@ -175,9 +176,9 @@ impl<S: Environment> Shard<S> {
         self.repairs.forget(id);
         self.take_overs.forget(id);
         if let Some(group) = self.groups.remove(&id) {
-            group.end(&mut self.context);
+            group.shut_down(&mut self.context);
         }
-        self.membership.deleted += 1;
+        self.membership.unreported_deletions += 1;
     }
 }
 
@@ -196,7 +197,7 @@ impl Membership {
     ///
     /// The node's manifest file names the last such entry (`created_up_to`), with its stamp. If the census disagrees,
     /// this node stops creating the replicas that group 0 orders.
-    fn compare_history<S: Environment>(
+    fn check_for_lost_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         manifest: &Manifest<S::Disk>,
@@ -218,7 +219,7 @@ impl Membership {
     }
 
     fn report_deleted<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        let deleted = std::mem::take(&mut self.deleted);
+        let deleted = std::mem::take(&mut self.unreported_deletions);
         if deleted > 0 {
             context.notices.push(Notice {
                 code: Code::GroupsDeleted,

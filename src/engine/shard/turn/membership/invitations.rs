@@ -65,7 +65,7 @@ impl<S: Environment> Shard<S> {
         self.repairs.on_replaced(group);
         self.take_overs.forget(group);
         if let Some(ended) = self.groups.remove(&group) {
-            ended.end(&mut self.context);
+            ended.shut_down(&mut self.context);
         }
         match self.tombstones.log_replica(&mut self.context, &new_replica) {
             Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
@@ -78,9 +78,9 @@ impl<S: Environment> Shard<S> {
     fn admit_invited(&mut self, peer: PeerId, invited: &NewReplica) -> bool {
         let (groups, context, repairs) = (&self.groups, &mut self.context, &self.repairs);
         let histories = &mut self.histories;
-        match histories.succession_of(groups, context, repairs, peer.node, invited) {
+        match histories.check_invitation(groups, context, repairs, peer.node, invited) {
             succession @ (Succession::Same | Succession::Descendant) => {
-                return self.is_replaced_by(invited, succession);
+                return self.may_replace_with(invited, succession);
             }
             Succession::SameReplicaNumber => _ = self.discard_replica(invited.group),
             Succession::Unknown => {
@@ -93,7 +93,7 @@ impl<S: Environment> Shard<S> {
 
     /// Returns whether `new_replica` may replace the replica of its group that this node has or had. Returns `false`
     /// while another replica of the group is being created.
-    fn is_replaced_by(&self, new_replica: &NewReplica, succession: Succession) -> bool {
+    fn may_replace_with(&self, new_replica: &NewReplica, succession: Succession) -> bool {
         let (id, number) = (new_replica.group, new_replica.created.replica);
         if self.membership.pending.has(id) || self.membership.pending.is_interrupted(id) {
             return false;

@@ -64,7 +64,7 @@ pub(crate) struct Membership {
     /// later.
     has_pending_removals: bool,
     /// The number of replicas that were deleted since this was last reported in the node's text log.
-    deleted: usize,
+    unreported_deletions: usize,
     /// Set if an entry of group 0 that this node has carried out was replaced by a different entry. The node then
     /// creates no new groups. The text describes the conflict.
     history_conflict: Option<String>,
@@ -75,11 +75,11 @@ impl Membership {
     /// index `created_up_to`.
     pub(crate) fn new(created_up_to: Index) -> Self {
         Self {
-            pending: PendingReplicas::after(created_up_to),
+            pending: PendingReplicas::starting_after(created_up_to),
             created_here: Default::default(),
             unannounced: Vec::new(),
             has_pending_removals: false,
-            deleted: 0,
+            unreported_deletions: 0,
             history_conflict: None,
         }
     }
@@ -110,7 +110,7 @@ impl Membership {
                 "group {id} has an intact replica and a damaged one"
             );
         }
-        for (id, _) in tombstones.left_groups() {
+        for (id, _) in tombstones.removed_groups() {
             assert!(
                 !groups.contains_key(&id),
                 "group {id} has a replica and a tombstone"
@@ -124,8 +124,8 @@ impl Membership {
 
     /// Returns whether a replica of `group` is being created at the invitation of its leader, or to restart the group
     /// after it was lost.
-    pub(crate) fn has_invited_of(&self, group: GroupId) -> bool {
-        self.pending.has_invited_of(group)
+    pub(crate) fn has_invited_in(&self, group: GroupId) -> bool {
+        self.pending.has_invited_in(group)
     }
 }
 
@@ -139,13 +139,13 @@ impl<S: Environment> Shard<S> {
         let has_system =
             self.groups.contains_key(&GroupId::SYSTEM) || self.repairs.is_damaged(GroupId::SYSTEM);
         if self.manifest.can_write() && self.membership().is_some() && !has_system {
-            self.context.notices.push(Notice::of_lost_system());
+            self.context.notices.push(Notice::of_lost_group_0());
         }
     }
 
     /// Carries out the changes in group 0: created and deleted groups, and changed or replaced nodes. Called after
     /// group 0 has applied entries.
-    pub(crate) fn follow_system(&mut self) {
+    pub(crate) fn apply_system_changes(&mut self) {
         let is_followed = self.follow_system_history();
         if is_followed {
             self.learn_census();
@@ -171,10 +171,10 @@ impl<S: Environment> Shard<S> {
     fn follow_system_history(&mut self) -> bool {
         let system = SystemGroup::of(&mut self.groups, &mut self.context);
         let is_creating = !self.membership.pending.is_idle();
-        match SystemHistory::follow(&system, &mut self.manifest, is_creating) {
-            SystemHistory::Followed => return true,
+        match SystemHistory::reconcile(&system, &mut self.manifest, is_creating) {
+            SystemHistory::Current => return true,
             SystemHistory::Waiting => {}
-            SystemHistory::GoingBack(index) => {
+            SystemHistory::RollingBack(index) => {
                 self.membership.pending.go_back_to(index);
                 self.context.inventory.forget_census();
                 self.membership.history_conflict = None;

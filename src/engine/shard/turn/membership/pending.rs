@@ -54,7 +54,7 @@ pub(super) struct PendingReplicas {
 impl PendingReplicas {
     /// Creates the state at startup. Earlier runs of the process have finished all creations up to the index
     /// `created_up_to` of group 0.
-    pub(super) fn after(created_up_to: Index) -> Self {
+    pub(super) fn starting_after(created_up_to: Index) -> Self {
         let created_up_to = match mutant::is(Mutant::CreatedAgain) {
             true => Index::ZERO,
             false => created_up_to,
@@ -107,7 +107,7 @@ impl PendingReplicas {
     }
 
     /// Returns whether an invited replica of this group is being created.
-    pub(super) fn has_invited_of(&self, group: GroupId) -> bool {
+    pub(super) fn has_invited_in(&self, group: GroupId) -> bool {
         self.invited.contains_key(&group)
     }
 
@@ -145,7 +145,7 @@ impl PendingReplicas {
     pub(super) fn resume(&mut self, group: GroupId) -> bool {
         let found = self.interrupted.remove(&group);
         let is_found = found.is_some();
-        self.on_logged_here(found);
+        self.mark_logged(found);
         is_found
     }
 
@@ -161,7 +161,7 @@ impl PendingReplicas {
             .logging
             .extract_if(.., |_, (sequence, _)| *sequence <= durable);
         let returned: Vec<NewReplica> = returned.map(|(_, (_, new_replica))| new_replica).collect();
-        self.on_logged_here(returned);
+        self.mark_logged(returned);
     }
 
     /// Skips a creation on a sibling whose log already has a damaged or a later replica of the group. The group is
@@ -170,7 +170,7 @@ impl PendingReplicas {
         self.unreported.push(group);
     }
 
-    fn on_logged_here(&mut self, pending: impl IntoIterator<Item = NewReplica>) {
+    fn mark_logged(&mut self, pending: impl IntoIterator<Item = NewReplica>) {
         for new_replica in pending {
             self.unreported.push(new_replica.group);
             self.logged.insert(new_replica.group, new_replica);

@@ -187,10 +187,10 @@ impl<S: Environment> Shard<S> {
                 self.nodes
                     .update_peers(system, &self.manifest, &self.repairs);
             }
-            self.founding.answer_founders(&mut self.context);
+            self.founding.answer_waiting(&mut self.context);
         }
         if has_gone_back {
-            self.follow_system();
+            self.apply_system_changes();
         }
         self.record_creations();
     }
@@ -274,7 +274,7 @@ impl<S: Environment> Shard<S> {
         self.manifest.on_write_ended(files);
         match result {
             Ok(()) => {
-                self.follow_format();
+                self.announce_format();
                 self.on_creations_recorded(manifest);
             }
             Err(error) => self.context.fail(error.into()),
@@ -303,7 +303,7 @@ impl<S: Environment> Shard<S> {
 
     /// Informs all shards if the durable manifest has a newer format version, so that records which need that format
     /// may be written.
-    pub(crate) fn follow_format(&mut self) {
+    pub(crate) fn announce_format(&mut self) {
         let Some(written) = self.manifest.format() else {
             return;
         };

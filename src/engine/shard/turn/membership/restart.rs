@@ -94,7 +94,7 @@ impl<S: Environment> Shard<S> {
         if let Some(preferred) = group.preferred_leader(&self.context) {
             group.replica.set_preferred_leader(preferred);
         }
-        group.enable_healing(&mut self.context);
+        group.enable_log_checks(&mut self.context);
         group.set_alarm(&mut self.context);
         if group.replica.commit_index() > group.machine.host.applied_index() {
             group.mark_ready(&mut self.context);
@@ -134,7 +134,7 @@ impl<S: Environment> Shard<S> {
         } else if let Some(group) = self.groups.get_mut(&id) {
             disk_rollback::on_repaired(group, &mut self.context);
         }
-        connect_members(&mut self.groups, &mut self.context, id);
+        report_connected_members(&mut self.groups, &mut self.context, id);
     }
 }
 
@@ -170,7 +170,7 @@ fn recovered_host<S: Environment>(
     let state = pieces.map(|it| Stream::new(it.into_iter().take_while(has_memory)));
     let (machine, commit) = (&found.created.machine, found.raft.commit_index);
     let made = (!found.is_built_later)
-        .then(|| host_of(&context.registry, &found.created, &found.description, state));
+        .then(|| build_host(&context.registry, &found.created, &found.description, state));
     let host = match made {
         None => Host::being_built(machine, commit),
         Some(_) if was_cut.get() => Host::without_memory(machine, commit),
@@ -192,7 +192,7 @@ fn recovered_host<S: Environment>(
 ///
 /// # Errors
 /// Fails if this binary cannot run the group.
-fn host_of(
+fn build_host(
     registry: &Registry,
     created: &CreatedRecord,
     description: &Description,
@@ -234,7 +234,7 @@ pub fn trial_restore(
         LiveSet::of_checkpoint(&mut Stream::new(copies)).ok()
     });
     let live = live.iter().flat_map(|it| it.from(Index::ZERO)).map(id_of);
-    let host = host_of(
+    let host = build_host(
         registry,
         &base.created,
         &base.description,
@@ -245,7 +245,7 @@ pub fn trial_restore(
 
 /// Informs a replica about the members that are already connected. A replica that starts late has missed those
 /// connection events.
-fn connect_members<S: Environment>(
+fn report_connected_members<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     id: GroupId,

@@ -139,7 +139,7 @@ impl<S: Environment> Shard<S> {
             }
             let is_replaced = self.groups.contains_key(&new_replica.group)
                 || self.tombstones.forbids(&new_replica)
-                || self.membership.pending.has_invited_of(new_replica.group);
+                || self.membership.pending.has_invited_in(new_replica.group);
             if is_replaced || self.repairs.is_damaged(new_replica.group) {
                 self.membership.pending.skip_creation(new_replica.group);
                 continue;
@@ -169,7 +169,8 @@ impl<S: Environment> Shard<S> {
             .filter(|group| !self.repairs.is_damaged(**group));
         let intact: Vec<GroupId> = intact.copied().collect();
         for new_replica in self.membership.pending.take_logged(&intact) {
-            self.manifest.on_covered(new_replica.description.created);
+            self.manifest
+                .on_creations_durable(new_replica.description.created);
             if let Err(error) = self.start_replica(&new_replica) {
                 self.context.fail(error);
             }

@@ -93,7 +93,7 @@ impl Tombstones {
     }
 
     /// Returns the groups that have a tombstone here, each with the greatest replica number that the group had issued.
-    pub(crate) fn left_groups(&self) -> impl Iterator<Item = (GroupId, ReplicaNumber)> {
+    pub(crate) fn removed_groups(&self) -> impl Iterator<Item = (GroupId, ReplicaNumber)> {
         let tombstones = self.records.values();
         tombstones.map(|it| (it.group, it.created.replica))
     }
@@ -224,7 +224,7 @@ impl Tombstones {
 
     /// Removes the tombstones of deleted groups, which are not needed because no replica of a deleted group is created.
     /// Returns whether the log had space for all removal records.
-    pub(super) fn drop_those_of_deleted<S: Environment>(
+    pub(super) fn drop_for_deleted_groups<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
     ) -> bool {
@@ -271,7 +271,7 @@ impl<S: Environment> Shard<S> {
 
     fn on_proof(&mut self, proof: &Proof) {
         let id = proof.group;
-        let is_proven = number_to_end(
+        let is_proven = replica_to_delete(
             &self.groups,
             &self.context,
             &self.repairs,
@@ -290,7 +290,7 @@ impl<S: Environment> Shard<S> {
             && !is_covered
             && group.has_committed_separately(proof)
         {
-            group.step(&mut self.context, Replica::on_mixed_histories);
+            group.step(&mut self.context, Replica::on_diverged_commits);
         }
         let standing = self.groups.get(&id).map(|it| it.replica.standing());
         let standing = standing.or(self.repairs.find(id).map(|it| it.logged.standing));
@@ -308,7 +308,7 @@ impl<S: Environment> Shard<S> {
             self.take_overs.forget(id);
             self.histories.forget(id);
             if let Some(ended) = self.groups.remove(&id) {
-                ended.end(&mut self.context);
+                ended.shut_down(&mut self.context);
             }
             self.tombstones.unreported_count += 1;
         }
@@ -320,7 +320,7 @@ impl<S: Environment> Shard<S> {
 ///
 /// Returns 0, which always passes that test, for a damaged replica that has lost its number, and for an intact replica
 /// that a later history supersedes.
-fn number_to_end<S: Environment>(
+fn replica_to_delete<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     repairs: &Repairs,

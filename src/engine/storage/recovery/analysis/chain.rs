@@ -341,7 +341,7 @@ impl<'a> ChainWalk<'a> {
 
     /// Returns the batches after `sequence` that can prove it durable: those of the current or a later epoch that are
     /// not dead.
-    fn evidence(&self, sequence: u64) -> impl Iterator<Item = &FoundBatch> {
+    fn proving_batches(&self, sequence: u64) -> impl Iterator<Item = &FoundBatch> {
         let later = self
             .batches
             .range(sequence + 1..)
@@ -350,20 +350,23 @@ impl<'a> ChainWalk<'a> {
     }
 
     fn is_covered(&self, sequence: u64) -> bool {
-        self.full().any(|full| full.last_sequence >= sequence)
-            || self.evidence(sequence).any(|batch| {
+        self.full_segments()
+            .any(|full| full.last_sequence >= sequence)
+            || self.proving_batches(sequence).any(|batch| {
                 let sent_behind = batch.header.sequence.saturating_sub(IN_FLIGHT_WINDOW);
                 batch.header.durable_sequence.max(sent_behind) >= sequence
             })
     }
 
-    fn full(&self) -> impl Iterator<Item = FullSegment> {
+    fn full_segments(&self) -> impl Iterator<Item = FullSegment> {
         self.live.iter().filter_map(|segment| segment.entry.full)
     }
 
     /// Returns the hash that the header of batch `sequence` must have, if the manifest or a witness records it.
     fn witnessed_hash(&self, sequence: u64) -> Option<HeaderHash> {
-        let by_manifest = self.full().find(|full| full.last_sequence == sequence);
+        let by_manifest = self
+            .full_segments()
+            .find(|full| full.last_sequence == sequence);
         let by_manifest = by_manifest.map(|full| full.last_hash);
         by_manifest.or_else(|| self.witness_item(sequence).map(|item| item.hash))
     }
@@ -391,9 +394,11 @@ impl<'a> ChainWalk<'a> {
     /// A segment counts as freed only if a full segment in the manifest ends directly before `sequence`, and no other
     /// listed segment could have held the absent batches.
     fn next_after_freed_segments(&self, sequence: u64) -> Option<(u64, Option<HeaderHash>)> {
-        let is_behind_full = self.full().any(|full| full.last_sequence + 1 == sequence);
+        let is_behind_full = self
+            .full_segments()
+            .any(|full| full.last_sequence + 1 == sequence);
         let is_listed = self
-            .full()
+            .full_segments()
             .any(|full| (full.first_sequence..=full.last_sequence).contains(&sequence));
         if !is_behind_full || is_listed {
             return None;
@@ -403,7 +408,9 @@ impl<'a> ChainWalk<'a> {
         let next = behind.min_by_key(|(first, _)| *first)?;
         // The manifest marks segments as full in the order in which they were used. So if the next segment is marked,
         // an unmarked segment with unknown contents was used later or never, and cannot have held the absent batches.
-        let is_next_listed = self.full().any(|full| full.first_sequence == next.0);
+        let is_next_listed = self
+            .full_segments()
+            .any(|full| full.first_sequence == next.0);
         if !is_next_listed && self.live.iter().any(ScannedSegment::is_suspect) {
             return None;
         }
@@ -466,7 +473,7 @@ impl<'a> ChainWalk<'a> {
                 .map(|(next, _)| next)
                 .filter(|next| *next > first)
                 .min(),
-            self.full()
+            self.full_segments()
                 .map(|full| full.last_sequence)
                 .filter(|last| *last > first)
                 .min(),

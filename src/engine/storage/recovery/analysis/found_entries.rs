@@ -183,7 +183,7 @@ impl FoundEntries {
     }
 
     /// Returns whether there is a good entry at `index`.
-    pub(crate) fn has(&self, index: Index) -> bool {
+    pub(crate) fn has_good(&self, index: Index) -> bool {
         self.index.term(index).is_some()
     }
 

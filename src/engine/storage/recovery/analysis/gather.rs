@@ -75,17 +75,17 @@ pub(crate) async fn scan_segments<D: Disk>(
         let mut batches: Vec<FoundBatch> = found.collect();
         drop_directory_copies(&mut batches);
         if let Some(first) = batches.first_mut() {
-            validate_first_batch(first, entry, header.as_ref());
+            mark_if_header_differs(first, entry, header.as_ref());
         }
         let is_written = !batches.is_empty() || header.is_some();
         let condition = match (segment.exists, segment.is_readable, is_written) {
             (false, _, _) => SegmentCondition::Missing,
             (true, _, true) => SegmentCondition::Written,
-            (true, false, false) if segment.begins_as_spare(entry.name) => {
+            (true, false, false) if segment.has_readable_spare_header(entry.name) => {
                 SegmentCondition::UnreadableSpare
             }
             (true, false, false) => SegmentCondition::Unreadable,
-            (true, true, false) if segment.reads_as_spare(entry.name) => SegmentCondition::Spare,
+            (true, true, false) if segment.looks_like_spare(entry.name) => SegmentCondition::Spare,
             (true, true, false) => SegmentCondition::Torn,
         };
         scanned.batches.append(&mut batches);
@@ -113,7 +113,7 @@ fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
 ///
 /// Header and batch are written together, so either that write was torn, or the header was damaged later. `chain`
 /// distinguishes the two cases by whether the batch is known to have been durable.
-fn validate_first_batch(
+fn mark_if_header_differs(
     first: &mut FoundBatch,
     entry: &SegmentEntry,
     header: Option<&SegmentHeader>,

@@ -144,7 +144,7 @@ impl LogDamage {
     /// Returns whether the log is known to contain `entry`, readable or not. Returns `false` if records other than
     /// entries may be lost, because an entry that seems present may then have been truncated.
     #[must_use]
-    pub fn knows(&self, entry: Position) -> bool {
+    pub fn is_known_to_contain(&self, entry: Position) -> bool {
         if !self.lacks_only_entries
             || !self.unidentified.is_empty()
             || !self.merged.losses.is_empty()

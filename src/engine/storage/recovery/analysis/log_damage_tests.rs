@@ -148,7 +148,10 @@ fn a_member_lends_what_it_has_up_to_its_own_hole() {
         index: Index::new(index),
     };
     let known = [entry(5, 1), entry(5, 2), entry(9, 2), entry(10, 2)];
-    assert_eq!(known.map(|it| damage.knows(it)), [true, false, true, false]);
+    assert_eq!(
+        known.map(|it| damage.is_known_to_contain(it)),
+        [true, false, true, false]
+    );
 }
 
 #[test]

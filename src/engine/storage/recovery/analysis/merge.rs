@@ -378,7 +378,7 @@ impl MergedGroup {
             return;
         }
         if pointer.first_origin > 0 {
-            self.replace_by_stream(&pointer);
+            self.apply_received_checkpoint(&pointer);
         }
         let wanted = (pointer.stream_epoch, pointer.at.index);
         let chunks = self
@@ -398,12 +398,13 @@ impl MergedGroup {
     /// Applies the pointer of a checkpoint that was received from another member or a backup. Entries up to the
     /// checkpoint that were written before it was installed are removed. `pointer.tail` says whether the later entries
     /// stay.
-    fn replace_by_stream(&mut self, pointer: &CheckpointPointer) {
+    fn apply_received_checkpoint(&mut self, pointer: &CheckpointPointer) {
         let at = pointer.at.index;
         self.entries
             .remove_dead(at, |sequence| sequence < pointer.first_origin);
         let entries = &self.entries;
-        self.configurations.retain(|index, _| entries.has(*index));
+        self.configurations
+            .retain(|index, _| entries.has_good(*index));
         match pointer.tail {
             TailAction::Keep => {}
             TailAction::Cut => self.truncate(at.next()),

@@ -165,7 +165,7 @@ impl RecoveredGroup {
     /// entries that were truncated may be mixed with the entries that replaced them.
     ///
     /// `status` cannot answer this, because it names only one finding, and its range may include intact entries.
-    pub fn salvaged_end(&self) -> Index {
+    pub fn salvageable_end(&self) -> Index {
         let last = self.last.index;
         let Some(damage) = &self.damage else {
             return last;

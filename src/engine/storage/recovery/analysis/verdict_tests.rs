@@ -195,7 +195,7 @@ fn a_backup_takes_intact_entries_that_the_status_doubts() {
     let end = |merged, unidentified: &[u64]| {
         let group = evaluate_group(GroupId::new(1), merged, unidentified);
         assert_ne!(group.status, GroupStatus::Serves);
-        group.salvaged_end().number()
+        group.salvageable_end().number()
     };
     let entries = [(1, 2, true), (2, 2, true), (3, 2, true)];
     assert_eq!(end(with_entries(&entries), &[5]), 3);
@@ -227,7 +227,7 @@ fn a_backup_ends_where_a_lost_record_may_have_replaced_entries() {
         };
         merged.entries.store(&later, GapCondition::Damaged);
         assert_eq!(
-            evaluate_group(GroupId::new(1), merged, &[lost]).salvaged_end(),
+            evaluate_group(GroupId::new(1), merged, &[lost]).salvageable_end(),
             Index::new(2)
         );
     }

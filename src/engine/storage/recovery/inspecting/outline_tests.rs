@@ -27,7 +27,7 @@ fn directory() -> &'static Path {
 
 fn settle(log: &mut Log<TestDisk>, disk: &TestDisk) {
     log.submit().unwrap();
-    while let Some(write) = disk.take_write() {
+    while let Some(write) = disk.perform_write() {
         log.on_written(write.token, Ok(write.bytes.len())).unwrap();
         log.submit().unwrap();
     }

@@ -24,7 +24,7 @@ pub async fn read<D: Disk>(
     let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
     for number in 0..checkpoint.pointer.chunks {
         let address = checkpoint.chunks.get(&number)?;
-        let (extent, skip) = units_around(address);
+        let (extent, skip) = aligned_extent_of(address);
         let bytes = window.bytes(&extent).await;
         let record = RecordView::parse(bytes.get(skip..)?).ok()?;
         let (_, chunk) = ChunkHeader::parse(&record)?;
@@ -37,7 +37,7 @@ pub async fn read<D: Disk>(
 
 /// Returns the smallest range of the log file that contains the record at `address` and is aligned to
 /// `WRITE_UNIT_BYTES`. Also returns the record's offset in that range.
-fn units_around(address: &FoundAddress) -> (Extent, usize) {
+fn aligned_extent_of(address: &FoundAddress) -> (Extent, usize) {
     let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
     let skip = address.offset % unit;
     let extent = Extent {

@@ -59,13 +59,13 @@ impl SegmentBytes {
 
     /// Returns whether the segment's header is readable and shows a spare. The rest of the file may be unreadable. The
     /// header is enough to decide, because it is written together with the segment's first data.
-    pub(crate) fn begins_as_spare(&self, name: SegmentName) -> bool {
-        self.is_header_readable && self.reads_as_spare(name)
+    pub(crate) fn has_readable_spare_header(&self, name: SegmentName) -> bool {
+        self.is_header_readable && self.looks_like_spare(name)
     }
 
     /// Returns whether `bytes` looks like a spare: the header is blank, or is an intact header of an earlier
     /// generation. An unreadable header looks blank too.
-    pub(crate) fn reads_as_spare(&self, name: SegmentName) -> bool {
+    pub(crate) fn looks_like_spare(&self, name: SegmentName) -> bool {
         match SegmentHeader::parse(&self.bytes) {
             Ok(header) => header.name.generation < name.generation,
             Err(SegmentError::Blank) => true,

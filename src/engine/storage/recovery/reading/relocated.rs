@@ -26,7 +26,8 @@ pub(crate) fn relocated_entries_in(record: &[u8], group: GroupId) -> Box<[FoundK
     let kind = RecordKind::Entry(EntryKind::CommandKeeping);
     let (mut found, mut at) = (Vec::new(), 0);
     while let Some(rest) = record.get(at..).filter(|rest| !rest.is_empty()) {
-        let entry = RecordView::claims(rest, group, kind).then(|| RecordView::parse(rest).ok());
+        let entry = RecordView::claims_group_and_kind(rest, group, kind)
+            .then(|| RecordView::parse(rest).ok());
         let Some(entry) = entry.flatten() else {
             at += RECORD_ALIGNMENT;
             continue;

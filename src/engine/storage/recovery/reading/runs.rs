@@ -227,7 +227,7 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
         return;
     }
     if run.class == RunClass::Relocated {
-        into.good.push(salvaged(bytes, run, sequence));
+        into.good.push(salvage_relocated(bytes, run, sequence));
     }
     let suffix = records_after_damage(bytes, run, at, index);
     let bad_last = suffix
@@ -251,7 +251,7 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
 }
 
 /// Returns a record with the intact copies that remain in a damaged `Relocated` record.
-fn salvaged(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
+fn salvage_relocated(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
     FoundRecord {
         fields: RecordFields {
             kind: RecordKind::Relocated,
@@ -270,13 +270,18 @@ fn salvaged(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
 /// relative to the start of the run.
 fn records_after_damage(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Vec<FoundRecord> {
     let candidates = (at + RECORD_ALIGNMENT..bytes.len()).step_by(RECORD_ALIGNMENT);
-    let mut chains = candidates.filter_map(|start| chain_to_end(bytes, run, start, expected));
+    let mut chains = candidates.filter_map(|start| entries_to_run_end(bytes, run, start, expected));
     chains.next().unwrap_or_default()
 }
 
 /// Returns the entries from `start` to the end of the run. Returns `None` unless all are intact, and have consecutive
 /// indexes above `expected`, the index of the bad record.
-fn chain_to_end(bytes: &[u8], run: &Run, start: usize, expected: u64) -> Option<Vec<FoundRecord>> {
+fn entries_to_run_end(
+    bytes: &[u8],
+    run: &Run,
+    start: usize,
+    expected: u64,
+) -> Option<Vec<FoundRecord>> {
     if !run.class.is_entries() {
         return None;
     }

@@ -9,7 +9,7 @@ use margay_types::Index;
 ///
 /// Returns `None` for a damaged replica. The log periodically writes a summary of each replica that it tracks, and such
 /// a summary would hide the damage from the next recovery.
-pub(crate) fn contents_of(group: &mut RecoveredGroup) -> Option<GroupContents> {
+pub(crate) fn take_contents(group: &mut RecoveredGroup) -> Option<GroupContents> {
     match group.status {
         GroupStatus::Damaged { .. } => None,
         GroupStatus::Serves => Some(GroupContents {

@@ -20,7 +20,7 @@ use crate::storage::recovery::analysis::log_damage::{Hole, LogDamage};
 use crate::storage::recovery::analysis::verdict::{GroupStatus, RecoveredGroup, evaluate_group};
 use crate::storage::recovery::reading::fact::{FoundAddress, Origin};
 use crate::storage::recovery::reading::runs::FoundRecord;
-use crate::storage::recovery::restarting::group::contents_of;
+use crate::storage::recovery::restarting::group::take_contents;
 use margay_raft::Standing;
 use margay_types::Index;
 
@@ -67,7 +67,7 @@ impl LogDamage {
     ) -> Option<impl Future<Output = Result<LoadedEntries, StorageError>> + use<D>> {
         let wanted: (_, Index, Index) = (self.group, hole.first, hole.last.index);
         let mut items = self.items_from(hole.first);
-        self.knows(hole.last)
+        self.is_known_to_contain(hole.last)
             .then(|| log.load_items(wanted, &mut items, bytes_max))
     }
 
@@ -75,7 +75,7 @@ impl LogDamage {
     /// entries from `store_entry` must be durable before this is called.
     pub fn finish_repair<D: Disk>(self, log: &mut Log<D>) -> RecoveredGroup {
         let mut group = evaluate_group(self.group, self.merged, &self.unidentified);
-        if let Some(contents) = contents_of(&mut group) {
+        if let Some(contents) = take_contents(&mut group) {
             log.adopt_group(contents);
         }
         group

@@ -39,7 +39,7 @@ use crate::storage::recovery::restarting::files::LogFiles;
 use crate::storage::recovery::restarting::options::{RecoveryError, RecoveryOptions};
 use crate::storage::recovery::restarting::roles::{SegmentRoles, assign};
 use crate::storage::segments::filling::{FillPace, fill};
-use crate::storage::segments::spare_state::free_number;
+use crate::storage::segments::spare_state::first_unused_number;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Term};
 use std::io;
@@ -65,7 +65,7 @@ impl<D: Disk> LogFiles<D> {
         let mut roles = assign(chain, live);
         rewrite_tail(self, chain).await?;
         self.sync_tail(chain).await?;
-        self.refresh_spares(&mut roles, live).await?;
+        self.clean_spares(&mut roles, live).await?;
         let epoch_max = greatest_epoch(chain, live);
         let epoch_max = if mutant::is(Mutant::EpochNotRaised) {
             epoch_max.saturating_sub(1)
@@ -101,7 +101,7 @@ impl<D: Disk> LogFiles<D> {
 
     /// Gives a new generation to each spare that contains leftovers of earlier writes, so that no later recovery
     /// accepts them. Also wipes an invalid header.
-    async fn refresh_spares(
+    async fn clean_spares(
         &mut self,
         roles: &mut SegmentRoles,
         live: &[ScannedSegment],
@@ -160,7 +160,7 @@ impl<D: Disk> LogFiles<D> {
         };
         let witness = Witness {
             durable_sequence: sequence - 1,
-            items: self.unwitnessed(chain).await,
+            items: self.read_witness_items(chain).await,
         };
         let witness_bytes = witness.encode(sequence).len();
         let payload = restart.encode();
@@ -195,7 +195,7 @@ impl<D: Disk> LogFiles<D> {
 
     /// Returns the witness items for the batches that no later batch has confirmed as durable. Each item includes a
     /// copy of the batch's directory (its list of records), which is read from disk again.
-    async fn unwitnessed(&self, chain: &Chain) -> Vec<WitnessItem> {
+    async fn read_witness_items(&self, chain: &Chain) -> Vec<WitnessItem> {
         let kept = || chain.links.iter().filter_map(Link::kept);
         let covered = kept().map(|batch| batch.header.durable_sequence).max();
         let covered = covered.unwrap_or(0);
@@ -203,7 +203,7 @@ impl<D: Disk> LogFiles<D> {
         let mut items = Vec::new();
         for batch in kept().filter(|batch| batch.header.sequence > covered) {
             let bytes = window.bytes(&batch.extent()).await;
-            items.extend(item_of(batch, bytes));
+            items.extend(witness_item_of(batch, bytes));
         }
         items
     }
@@ -254,7 +254,7 @@ impl<D: Disk> LogFiles<D> {
         if segments.len() >= SEGMENTS_MAX {
             return Err(no_spare());
         }
-        let number = free_number(segments.iter().map(|entry| entry.name.number));
+        let number = first_unused_number(segments.iter().map(|entry| entry.name.number));
         let path = segment_path(&self.directory, number);
         let filled = fill(&self.disk, &path, self.manifest.segment_bytes, || {
             FillPace::AtOnce
@@ -289,7 +289,7 @@ fn greatest_epoch(chain: &Chain, live: &[ScannedSegment]) -> u64 {
         .fold(chain.epoch_max, u64::max)
 }
 
-fn item_of(batch: &FoundBatch, bytes: &[u8]) -> Option<WitnessItem> {
+fn witness_item_of(batch: &FoundBatch, bytes: &[u8]) -> Option<WitnessItem> {
     let header = &batch.header;
     let start = usize::try_from(header.directory_offset).ok()?;
     let end = start.checked_add(usize::try_from(header.directory_length).ok()?)?;

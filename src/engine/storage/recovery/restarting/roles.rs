@@ -105,7 +105,7 @@ struct BatchSpan {
     last: u64,
     last_hash: HeaderHash,
     /// Whether at least one of the segment's batches has survived.
-    is_kept: bool,
+    has_survivor: bool,
 }
 
 /// Returns the span of each segment with known batches. Lost batches whose segment is unknown are attributed to the
@@ -127,10 +127,10 @@ fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
             first: lost_from.unwrap_or(sequence),
             last: sequence,
             last_hash: hash,
-            is_kept: false,
+            has_survivor: false,
         });
         (span.last, span.last_hash) = (sequence, hash);
-        span.is_kept |= link.kept().is_some();
+        span.has_survivor |= link.kept().is_some();
         lost_from = None;
     }
     (spans, lost_from)
@@ -173,7 +173,7 @@ pub(crate) fn assign(chain: &Chain, live: &[ScannedSegment]) -> SegmentRoles {
         match span.map(|span| span.widened(entry.full)) {
             // A written segment counts as used even if all its batches count as lost. A batch with a damaged header or
             // record list may still have intact records that are in use.
-            Some(span) if span.is_kept || segment.condition == SegmentCondition::Written => {
+            Some(span) if span.has_survivor || segment.condition == SegmentCondition::Written => {
                 roles
                     .used
                     .push((entry.name, span.first, span.last, span.last_hash));

@@ -5,7 +5,7 @@
 
 use super::cores::{self, governor_file, idle_states, is_numa_local, network_interrupts};
 use crate::config::Fact;
-use crate::runtime::host::devices::{Mount, file_systems, network_cards, scheduler};
+use crate::runtime::host::devices::{Mount, folder_per_file_system, network_cards, scheduler};
 use crate::runtime::host::disk_probe::{DiskFacts, Durability};
 use crate::runtime::host::memory::usable;
 use crate::runtime::host::resource_limits::{ProcessLimits, descriptor_shares_reserving};
@@ -103,12 +103,12 @@ impl InspectedHost {
             }),
             Fact::Scheduler => read_each(&self.disks()?, |disk| scheduler(root, disk)),
             Fact::DiskLocal => self.locality(&self.disks()?),
-            Fact::DirectIo => one(yes_or_no(self.timed_probe()?.buffered_because.is_none())),
+            Fact::DirectIo => one(yes_or_no(self.probe_results()?.buffered_because.is_none())),
             Fact::LogsFit => one(yes_or_no(self.log_space.as_ref().ok_or(NOT_TRIED)?.is_ok())),
-            Fact::Persistent => one(yes_or_no(self.timed_probe()?.is_persistent())),
-            Fact::Durable => one(durability_label(self.timed_probe()?.durability).to_owned()),
+            Fact::Persistent => one(yes_or_no(self.probe_results()?.is_persistent())),
+            Fact::Durable => one(durability_label(self.probe_results()?.durability).to_owned()),
             Fact::SyncWrite => one(self
-                .timed_probe()?
+                .probe_results()?
                 .synchronous_write_ns
                 .div_ceil(1_000)
                 .to_string()),
@@ -117,7 +117,7 @@ impl InspectedHost {
 
     /// Returns the results of the disk probe. Fails if the probe was not run, or could not write because the disk is
     /// full.
-    pub fn timed_probe(&self) -> Result<&DiskFacts, &'static str> {
+    pub fn probe_results(&self) -> Result<&DiskFacts, &'static str> {
         match &self.disk_probe {
             None => Err(NOT_TRIED),
             Some(facts) if facts.is_timed() => Ok(facts),
@@ -141,7 +141,10 @@ impl InspectedHost {
         let directory = directory.ok_or("no data directory is set: give --data DIR")?;
         let mount =
             |folder: PathBuf| Mount::of(&self.root, &folder.canonicalize().unwrap_or(folder));
-        file_systems(directory).into_iter().map(mount).collect()
+        folder_per_file_system(directory)
+            .into_iter()
+            .map(mount)
+            .collect()
     }
 
     /// Returns, for each device, whether all cores of the shards are on its NUMA node.

@@ -57,7 +57,7 @@ pub(crate) struct ReceiptWait {
     pub(super) to: Requester,
     pub(super) command: (SessionId, SequenceNumber),
     /// The number of receiving sessions that the command no longer waits for.
-    pub(super) passed: usize,
+    pub(super) receivers_done: usize,
     /// Whether one of the receiving sessions has lost its events, or did not acknowledge them in time.
     pub(super) is_unreceived: bool,
 }
@@ -73,10 +73,10 @@ pub(crate) struct Listeners {
     /// The sessions for which sending must be retried, usually because their connection's send buffer was full.
     pub(super) blocked: BTreeSet<SessionId>,
     /// The waiting commands, each with its deadline. The key consists of the receiving session, the number of the
-    /// awaited event, and a value of `wait_count` that makes the key unique.
+    /// awaited event, and a value of `waits_added` that makes the key unique.
     waits: BTreeMap<(SessionId, u64, u64), (ReceiptWait, LogTime)>,
     /// The number of waits that were ever registered.
-    wait_count: u64,
+    waits_added: u64,
     /// The number of sessions on each route other than `EventRoute::Leader`. Routes without sessions have no entry.
     readers: BTreeMap<EventRoute, usize>,
 }
@@ -182,15 +182,15 @@ impl Listeners {
 
     /// Registers a command that waits until `session` has acknowledged the event `number`, or until the deadline
     /// `until`.
-    pub(crate) fn wait(
+    pub(crate) fn add_wait(
         &mut self,
         (session, number): (SessionId, u64),
         wait: ReceiptWait,
         until: LogTime,
     ) {
-        self.wait_count += 1;
+        self.waits_added += 1;
         self.waits
-            .insert((session, number, self.wait_count), (wait, until));
+            .insert((session, number, self.waits_added), (wait, until));
     }
 
     /// Removes and returns the commands that wait for an event of `session` with a number up to `number`.

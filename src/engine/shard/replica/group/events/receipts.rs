@@ -74,7 +74,7 @@ impl Leader<'_> {
             ReceiptWait {
                 to,
                 command,
-                passed: 0,
+                receivers_done: 0,
                 is_unreceived: false,
             },
         );
@@ -130,7 +130,7 @@ impl Leader<'_> {
             unreachable!("a command that waits has its output");
         };
         let now = self.state.clock.now(context.observed);
-        for &(receiver, number) in &awaited.receivers[wait.passed..] {
+        for &(receiver, number) in &awaited.receivers[wait.receivers_done..] {
             // Wait for a session even if an operator has revoked it. Its client may not know that yet, and may still
             // act on the events that it has seen.
             let view = self.machine.host.listed_session(receiver).map(|it| it.view);
@@ -145,7 +145,7 @@ impl Leader<'_> {
                 wait.is_unreceived = true;
             }
             wait.is_unreceived |= index <= self.listeners.lost_by(receiver);
-            wait.passed += 1;
+            wait.receivers_done += 1;
         }
         self.answer_from_cache(context, wait);
     }
@@ -162,7 +162,7 @@ impl Leader<'_> {
             // rejected.
             return self.refuse_not_ready(context, wait.to);
         }
-        self.listeners.wait(event, wait, until);
+        self.listeners.add_wait(event, wait, until);
         context.housekeeping.add(self.id());
     }
 

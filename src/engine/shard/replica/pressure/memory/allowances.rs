@@ -39,10 +39,10 @@ impl CheckpointAllowances {
     }
 
     /// Charges a command to the rate limit of a slowed group. Returns whether the command may be admitted.
-    pub(super) fn take(&mut self, group: GroupId, payload_bytes: usize, now_ns: u64) -> bool {
+    pub(super) fn try_charge(&mut self, group: GroupId, payload_bytes: usize, now_ns: u64) -> bool {
         self.writing
             .get_mut(&group)
-            .is_none_or(|it| it.0.take(payload_bytes as u64, now_ns))
+            .is_none_or(|it| it.0.try_admit(payload_bytes as u64, now_ns))
     }
 
     /// Updates the pace of each checkpoint, and forgets those that have ended. Returns the groups that have just become

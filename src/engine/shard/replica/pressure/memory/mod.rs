@@ -39,7 +39,7 @@ use reserve::MemoryReserve;
 pub(crate) use unloading::ReloadState;
 
 /// A command is *heavy* if the memory that it needs when applied is at least the memory limit divided by this number.
-const HEAVY_SHARE: u64 = 1_000;
+const HEAVY_DIVISOR: u64 = 1_000;
 /// A state counts as large if it takes at least the memory limit divided by this number. Shrinking by the same amount
 /// makes a state worth a new checkpoint.
 const LARGE_STATE_DIVISOR: u64 = 20;
@@ -107,7 +107,7 @@ impl MemoryMonitor {
     pub(crate) fn admit_growth(&mut self, bytes: u64) -> bool {
         let Some(usage) = self
             .usage
-            .filter(|it| bytes >= it.limit_bytes / HEAVY_SHARE)
+            .filter(|it| bytes >= it.limit_bytes / HEAVY_DIVISOR)
         else {
             return true;
         };
@@ -167,7 +167,7 @@ impl MemoryMonitor {
         payload_bytes: usize,
         now_ns: u64,
     ) -> bool {
-        self.allowances.take(group, payload_bytes, now_ns)
+        self.allowances.try_charge(group, payload_bytes, now_ns)
     }
 
     pub(crate) fn on_largest_states(&mut self, sibling: ShardId, largest: LargestStates) {
@@ -279,7 +279,7 @@ impl StateHolders {
     /// Returns whether the member has dropped this group's large state. Such a member has free memory again, but not
     /// enough for this group.
     pub(crate) fn has_dropped(&self, replica: &Replica, number: ReplicaNumber) -> bool {
-        self.is_large && has_no_machine(replica, number) && !self.builders.contains(&number)
+        self.is_large && is_not_applying(replica, number) && !self.builders.contains(&number)
     }
 
     fn update(&mut self, replica: &Replica, is_building: impl Fn(ReplicaNumber) -> bool) {
@@ -295,7 +295,7 @@ impl StateHolders {
 }
 
 /// Returns whether the member `number` has reported to `leader` that its machine does not apply entries.
-fn has_no_machine(leader: &Replica, number: ReplicaNumber) -> bool {
+fn is_not_applying(leader: &Replica, number: ReplicaNumber) -> bool {
     number != leader.number()
         && leader
             .progress()

@@ -71,7 +71,7 @@ impl Task for ReloadState {
     }
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
-        if group.reload_state.attempts.is_none() || group.is_being_refilled() {
+        if group.reload_state.attempts.is_none() || group.is_receiving_state() {
             return;
         }
         if group.is_unloaded() {
@@ -144,7 +144,7 @@ impl Group {
         context: &ShardContext<S>,
         state_bytes: u64,
     ) -> bool {
-        self.attempt(context, state_bytes).is_worth_trying(
+        self.new_attempt(context, state_bytes).is_worth_trying(
             self.reload_state
                 .attempts
                 .as_ref()
@@ -155,7 +155,7 @@ impl Group {
     /// Returns whether the replica's own checkpoint is being read, or is likely enough to fit to be worth reading.
     pub(crate) fn may_own_state_fit<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (attempt, before) = (
-            self.attempt(context, self.state_bytes_at_checkpoint()),
+            self.new_attempt(context, self.state_bytes_at_checkpoint()),
             self.reload_state.attempts.as_ref(),
         );
         before.is_some_and(|it| it.is_reading)
@@ -170,7 +170,11 @@ impl Group {
         }
     }
 
-    fn attempt<S: Environment>(&self, context: &ShardContext<S>, state_bytes: u64) -> LoadAttempt {
+    fn new_attempt<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        state_bytes: u64,
+    ) -> LoadAttempt {
         LoadAttempt::new(
             state_bytes,
             memory_left_for_states(context.log.disk(), self.id()),
@@ -179,7 +183,7 @@ impl Group {
     }
 
     fn reload<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        let attempt = self.attempt(context, self.state_bytes_at_checkpoint());
+        let attempt = self.new_attempt(context, self.state_bytes_at_checkpoint());
         let is_writing = self.is_writing_checkpoint();
         let attempts = self.reload_state.attempts.get_or_insert_default();
         if is_writing
@@ -260,7 +264,7 @@ impl Group {
         self.replace_host(context, host, configuration);
         self.resume_log_time(context);
         if let Some(mut leader) = self.as_leader() {
-            leader.wait_for_replay();
+            leader.block_until_replayed();
         }
         self.mark_ready(context);
     }
@@ -274,7 +278,7 @@ impl Group {
             self.identity.description().keyspace(),
             context.memory.usage_text(),
         );
-        let (code, text) = match self.is_being_refilled() {
+        let (code, text) = match self.is_receiving_state() {
             true => (
                 Code::MemberBehind,
                 "it receives the state of its leader".to_owned(),

@@ -83,7 +83,7 @@ impl RepackAttempt {
     ) -> RepackAction {
         let now_ns = context.now_ns;
         if now_ns - self.progress_ns > REPACK_TIMEOUT_NS
-            || !consent::serves(group, context)
+            || !consent::is_healthy(group, context)
             || !consent::has_quorum_without_self(group, context)
         {
             return RepackAction::Skip;

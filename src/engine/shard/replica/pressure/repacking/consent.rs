@@ -62,7 +62,8 @@ pub(super) fn decide<S: Environment>(
     };
     // If a reachable member does not apply, it may have failed to rebuild its machine. The next member would fail in
     // the same way.
-    let are_all_applying = serves(group, context) && others().filter(is_up).all(|it| it.applies);
+    let are_all_applying =
+        is_healthy(group, context) && others().filter(is_up).all(|it| it.applies);
     match are_all_applying && group.is_settled() && replica.is_true_of_quorum(stays) {
         true => Consent::Given,
         false => Consent::Refused,
@@ -71,12 +72,12 @@ pub(super) fn decide<S: Environment>(
 
 /// Returns whether this replica's machine is running normally and could be built again. It could not if entries that it
 /// needs are known to be lost, or if the log has damaged segments.
-pub(super) fn serves<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
+pub(super) fn is_healthy<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
     group.machine.state.is_running()
         && !(group.is_set_aside()
             || group.is_rebuilding()
             || group.is_replaying()
-            || group.is_being_refilled())
+            || group.is_receiving_state())
         && group.lost_entries_notice(context.now_ns).is_none()
         && !context.log.has_damaged_segments()
 }

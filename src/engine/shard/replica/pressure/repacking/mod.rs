@@ -90,7 +90,7 @@ impl Repacker {
             pass.advance(groups, context, builds, may_begin);
         } else {
             self.fragmentation
-                .on_pass(usage, pass.skipped.is_empty(), context.now_ns);
+                .on_pass_ended(usage, pass.skipped.is_empty(), context.now_ns);
             self.skipped = std::mem::take(&mut pass.skipped);
             self.pass = None;
         }

@@ -111,7 +111,8 @@ impl<T> Slots<T> {
             return None;
         }
         let value = slot.value.take()?;
-        slot.generation = slot.generation.wrapping_add(1);
+        // Generation 0 is skipped, because the io_uring driver reserves the key number 0 for its wake-ups.
+        slot.generation = slot.generation.wrapping_add(1).max(1);
         self.free.push(key.index);
         Some(value)
     }
@@ -156,6 +157,15 @@ mod tests {
         assert_eq!(slots.remove(first), None);
         assert_eq!(slots.find(second), Some(&"second"));
         assert_eq!(slots.len(), 1);
+    }
+
+    #[test]
+    fn no_key_has_the_number_zero_when_the_generation_wraps() {
+        let mut slots = Slots::new();
+        slots.insert("last");
+        slots.slots[0].generation = u32::MAX;
+        assert_eq!(slots.take_all(), ["last"]);
+        assert_ne!(slots.insert("next").number(), 0);
     }
 
     #[test]

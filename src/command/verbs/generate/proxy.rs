@@ -47,7 +47,7 @@ struct DoorOptions {
 
 #[cfg(not(feature = "etcd"))]
 impl DoorOptions {
-    fn words(&self) -> Vec<String> {
+    fn arguments(&self) -> Vec<String> {
         Vec::new()
     }
 }

@@ -119,6 +119,10 @@ fn a_founder_that_has_left_founds_nothing_when_it_returns_empty() {
     cluster.succeeds(&["health", "--wait"]);
     cluster.succeeds(&["node", "leave", "1"]);
     cluster.nodes[0].wait();
+    let mut check = margay(&["check", "config", "--data"]);
+    let check = check.arg(cluster.nodes[0].data()).output().unwrap();
+    assert_eq!(check.status.code(), Some(10), "{check:?}");
+    assert!(printed(&check).contains("kept as it is"), "{check:?}");
     fs::remove_dir_all(cluster.nodes[0].data()).unwrap();
     cluster.nodes[0].start();
     demand_logged(&cluster.nodes[0], "has contacted it");

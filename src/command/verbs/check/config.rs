@@ -4,8 +4,8 @@
 //! read.
 //!
 //! The settings can be checked on a different host than the node's. If this host has the node's data directory, the
-//! check also covers the directory, the cores and the process limits, with the same code that runs at startup. If the
-//! settings are valid, the certificates that they name are read on any host.
+//! check also covers the directory, the cores and the process limits. If the settings are valid, the certificates that
+//! they name are read on any host.
 //!
 //! The check does not cover whether the port is free, or the logs, which `margay inspect verify` checks.
 
@@ -125,6 +125,7 @@ fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     };
     let node = require_formatted(&config.data).and_then(|_| identity::read(&config.data));
     let node = node.and_then(|node| ownership::require_access(&config.data).map(|()| node));
+    let node = node.and_then(|node| identity::require_not_gone(&config.data, &node).map(|()| node));
     let node = match node {
         Ok(node) => node,
         Err(failure) => {

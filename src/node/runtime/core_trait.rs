@@ -2,8 +2,8 @@
 //!
 //! A node is divided into *shards*, each with its own thread and event loop. The loop works in *turns*: it calls
 //! `begin_turn`, then reports the events, and then calls `end_turn`. After that, it submits the messages and disk
-//! writes that the shard has queued. If it closes a connection at that point, it reports that at once. No call may
-//! block, and calls never overlap.
+//! writes that the shard has queued. If the loop closes a connection while doing so, it tells the shard without waiting
+//! for the next turn. No call may block, and calls never overlap.
 //!
 //! A *peer* is a shard of another node. A *hello* is the first message on a connection, and identifies its sender.
 
@@ -32,7 +32,8 @@ pub struct Identity {
     pub shard: ShardId,
     /// The number of shards on the node.
     pub shard_count: u16,
-    /// The cluster version that is in force. Nodes that do not support this version are refused.
+    /// The cluster version that is in force (`Rules` is a version number). Nodes that do not support this version are
+    /// refused.
     pub rules: Rules,
 }
 
@@ -45,7 +46,8 @@ pub struct PeerHello {
     pub newest: Rules,
 }
 
-/// The interface through which an event loop drives a shard. No method may block.
+/// The event handlers of a shard, which its event loop calls. The name does not refer to a CPU core. No method may
+/// block.
 pub trait Core {
     /// Returns the identity that this shard currently presents on its connections.
     fn identity(&self) -> Identity;
@@ -71,7 +73,8 @@ pub trait Core {
     /// Called for each frame from a client or an operator. The frame borrows the buffer into which it was received.
     fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>);
 
-    /// Called when a client's or an operator's connection has closed. Its id is not reused.
+    /// Called when a client's or an operator's connection has closed. Its id is not reused, unless a 32-bit counter in
+    /// the id wraps around.
     fn on_client_closed(&mut self, connection: ConnectionId);
 
     /// Decides whether the process with the given boot id may connect as a peer.
@@ -127,16 +130,18 @@ pub trait Core {
     /// Returns the *introduction* of this node: a frame with its table of the cluster's nodes. An empty vector means
     /// that there is nothing to send.
     ///
-    /// Two nodes of a cluster cannot become peers if one does not know the other. The runtime then sends this frame
-    /// instead.
+    /// A connection between two nodes of a cluster is refused if one does not know the other. Before it closes, the
+    /// runtime sends this frame, so that the other side can update an outdated table. The runtime also sends the frame
+    /// on some probes (see `on_probed`).
     fn introduction(&self) -> Vec<u8> {
         Vec::new()
     }
 
-    /// Called with the introduction (see `introduction`) of a node to which this node has connected.
+    /// Called with the other node's table of nodes (see `introduction`), on a connection that this node has opened.
     fn on_introduction(&mut self, _frame: AnyFrame<'_>) {}
 
-    /// Called with the introduction (see `introduction`) of a node that has connected to this node.
+    /// Called with the other node's table of nodes (see `introduction`), on a connection that the other node has
+    /// opened.
     fn on_introduction_of_caller(&mut self, frame: AnyFrame<'_>) {
         self.on_introduction(frame);
     }

@@ -124,8 +124,8 @@ pub enum RuntimeError {
         /// The panic's message.
         message: String,
     },
-    /// A part of the server could not start. For example, a shard's log cannot be recovered, its configuration is
-    /// refused, or the HTTP port cannot be opened.
+    /// A part of the server could not start, such as a shard or the HTTP port. For example, the shard's log cannot be
+    /// recovered, or its configuration is refused.
     #[error("{message}")]
     Core {
         /// The reason why the part could not start.

@@ -32,7 +32,8 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 pub const HANDSHAKE_BYTES_MAX: usize = 24 << 10;
 
 /// The capacity of each of the two queues of the TLS handshake thread: one for new handshakes, and one for handshakes
-/// in progress. An item is one batch of received handshake bytes. When a queue is full, its oldest item is dropped.
+/// in progress. Each item (a *step*) is one batch of received handshake bytes. When a queue is full, its oldest item is
+/// dropped.
 /// Test: `begun_handshakes_go_first_then_the_newest_and_the_oldest_are_dropped`.
 pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
 
@@ -120,7 +121,8 @@ pub const FRAME_PAUSE_MAX: Duration = Duration::from_secs(10);
 pub const FRAME_TIME_MAX: Duration = Duration::from_mins(5);
 
 /// The size up to which log records are copied into a connection's send buffer. Larger records are sent from the log's
-/// own buffer. For small records, one contiguous buffer is cheaper to send than three separate buffers.
+/// own buffer. For small records, a copy is cheaper than sending three buffers: the bytes before the records, the
+/// records, and the bytes after them.
 pub const COPIED_RECORDS_BYTES_MAX: usize = 4 << 10;
 
 /// The maximum capacity of a send buffer that is kept for reuse by the connection's next send.
@@ -148,8 +150,8 @@ pub const MESSAGES_PER_TURN_MAX: usize = 1_024;
 pub const MESSAGES_TIME_MAX: Duration = Duration::from_millis(1);
 
 /// The maximum number of accepted sockets that wait at a core to be handed to other cores. A socket waits while its
-/// target core has a full mailbox, or no descriptors left. Waiting sockets occupy connection slots, and must leave some
-/// for peers. Further sockets are closed, and their clients reconnect.
+/// target core has a full mailbox, or too many sockets. Further sockets are closed, and their clients reconnect.
+/// Waiting sockets count as connections, so this limit is low enough to leave capacity for peers.
 /// Test: `a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for`.
 pub const HANDED_SOCKETS_MAX: usize = PEERS_RESERVED / 2;
 
@@ -166,8 +168,9 @@ pub const FIRST_DIAL_DELAY: Duration = Duration::from_millis(40);
 /// peers. The probe detects whether another process is already running as this node.
 pub const FIRST_PROBE_WAIT: Duration = Duration::from_millis(200);
 
-/// The pause between two probes (test connections) of an address, in addition to the backoff. For example, a node
-/// probes its own address, and the addresses of nodes that a forced recovery has excluded.
+/// The pause between two probes (test connections) of an address, in addition to the reconnection backoff. For example,
+/// a node probes its own address. It also probes nodes that were excluded when an operator forced the cluster to
+/// continue without a quorum.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The interval at which a core asks its shard for the addresses to probe, and for the number of times that the node
@@ -185,15 +188,18 @@ pub const HANDOVER_BYTES_MAX: usize = 64 << 10;
 /// The maximum number of distinct connection errors that are logged for a peer during one outage.
 pub const LOGGED_REASONS_MAX: usize = 8;
 
-/// The longest backoff before reconnecting to a peer. A node whose id is greater than the peer's waits this long in
-/// addition to its backoff.
+/// The longest backoff before reconnecting to a peer.
+///
+/// Normally the node with the smaller id reconnects. The node with the greater id retries only the peer node's first
+/// shard, and waits this long in addition to its backoff.
 pub const REDIAL_MAX: Duration = Duration::from_secs(1);
 
 /// How long a node without a cluster accepts connections before it may found a new cluster: five seconds. The time is
 /// counted in ticks, so that a pause of the process does not count.
 ///
-/// If a member of an existing cluster knows this node's address, it needs less time to contact the node. Its pending
-/// connection attempt ends within [`HANDSHAKE_TIMEOUT`], and its next attempt begins within twice [`REDIAL_MAX`].
+/// The wait lets a member of an existing cluster contact the node first, if the member knows the node's address. The
+/// member's pending connection attempt ends within [`HANDSHAKE_TIMEOUT`], and its next attempt begins within twice
+/// [`REDIAL_MAX`].
 /// Test: `a_wiped_founder_never_founds_beside_the_nodes_that_joined_it`.
 pub(crate) const FOUNDING_LISTEN_TICKS: u64 = 500;
 
@@ -249,8 +255,8 @@ pub(crate) const FILE_THREAD_STACK_BYTES: usize = 256 << 10;
 /// timers.
 pub const EXECUTOR_RING_ENTRIES: usize = 8;
 
-/// How long a node that was started by a script waits for its listening address to become available. After that the
-/// start fails, as it does immediately at a terminal.
+/// How long a node that was started by a script waits for its listening address to become available. After that, the
+/// start fails. A node that was started at a terminal does not wait.
 pub const ADDRESS_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a node that runs as a service waits for its listening address or its data directory to become available.

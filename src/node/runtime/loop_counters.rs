@@ -6,16 +6,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 /// for `handed_sockets`.
 #[derive(Debug, Default)]
 pub struct LoopCounters {
+    /// The number of iterations of the event loop so far.
     turns: AtomicU64,
+    /// The number of receive operations that were started so far.
     receives: AtomicU64,
     has_recovered: AtomicBool,
     is_asked_to_stop: AtomicBool,
+    /// The extra time that the shard has requested for its shutdown.
     stop_delay_ns: AtomicU64,
     connections: AtomicUsize,
-    /// The number of sockets that other shards have put into this shard's mailbox, and that it has not taken yet.
+    /// The number of accepted sockets that other shards have passed to this shard's mailbox (its queue of messages from
+    /// other threads), and that this shard has not taken yet.
     handed_sockets: AtomicUsize,
+    /// How many of the open connections belong to clients and operators.
     clients: AtomicUsize,
+    /// The number of connections that have failed because of TLS.
     tls_refusals: AtomicU64,
+    /// The number of connections that were closed because of a damaged or invalid frame.
     broken_frames: AtomicU64,
 }
 

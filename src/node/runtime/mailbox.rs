@@ -31,6 +31,7 @@ struct Shared<T> {
     overflow: Mutex<VecDeque<T>>,
     /// Whether `overflow` has messages. It can be read without taking the lock.
     has_overflow: AtomicBool,
+    /// Whether the core sleeps or is about to, so that a sender must write `wake_fd`.
     asleep: AtomicBool,
     is_stop_requested: AtomicBool,
     wake_fd: OwnedFd,
@@ -174,6 +175,7 @@ impl<T> MailboxSender<T> {
 }
 
 impl<T> Drop for Mailbox<T> {
+    /// Drops the pending messages at once. Otherwise they would live until the last sender is dropped.
     fn drop(&mut self) {
         while self.take().is_some() {}
     }

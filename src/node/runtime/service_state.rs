@@ -1,9 +1,10 @@
-//! Holds process-wide state: the progress of founding a cluster, and the health of the node's child processes.
+//! Holds process-wide state: the progress of forming a cluster, and the state of the node's child processes.
 //!
-//! The child processes are `margay etcd` (an etcd proxy) and `margay gateway` (a JSON proxy). Threads other than the
-//! shards found the cluster and supervise these children, but only shards answer requests. So those threads write their
-//! state here, and a shard reads it when an operator or another node asks. Shards also record a few facts for the
-//! founding here, such as a contact by a member of a cluster.
+//! The child processes are `margay etcd` (an etcd proxy) and `margay gateway` (a JSON proxy). Forming the cluster and
+//! supervising the children happen outside the shards, on other threads. But it is a shard that answers when an
+//! operator or another node asks about them. So those threads write their state here, and the shard reads it.
+//!
+//! Shards also write a few facts here, for example that a member of an existing cluster has contacted this node.
 
 use margay_engine::codes::Code;
 use margay_types::ClusterId;

@@ -68,7 +68,9 @@ pub(crate) struct ReceivedBuffer {
 
 /// The receive buffers of an io_uring, and the ring of entries through which they are offered to the kernel.
 pub(crate) struct ReceiveBuffers {
+    /// The ring of entries. Each entry has the address, length and id of a buffer.
     entries: Box<[Page]>,
+    /// The buffers, one after another in the order of their ids.
     memory: Box<[Page]>,
     sizes: ReceiveBufferSizes,
     /// The number of buffers offered so far. It wraps around.
@@ -102,7 +104,8 @@ impl ReceiveBuffers {
         self.sizes.count
     }
 
-    /// Returns the handle for buffer `id`, after a completion has reported that the kernel wrote `bytes` bytes to it.
+    /// Returns the handle through which the core reads buffer `id`. Called after a completion has reported that the
+    /// kernel wrote `bytes` bytes to that buffer.
     pub(crate) fn lend(&self, id: u16, bytes: u32) -> ReceivedBuffer {
         assert!(
             id < self.sizes.count,
@@ -181,6 +184,7 @@ impl PlainBuffers {
         Some(&mut self.buffers[usize::from(*self.free.last()?)])
     }
 
+    /// Takes the buffer that `next_free` returned, after the caller has put `filled_bytes` bytes into it.
     pub(super) fn lend(&mut self, filled_bytes: usize) -> ReceivedBuffer {
         ReceivedBuffer {
             id: self.free.pop().expect("one was filled"),

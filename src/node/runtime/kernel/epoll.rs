@@ -41,6 +41,7 @@ const EDGE_TRIGGERED: EventFlags = EventFlags::IN.union(EventFlags::ET);
 /// The epoll driver of one shard.
 pub(super) struct Epoll {
     epoll: OwnedFd,
+    /// The buffer that `epoll_wait` fills. Its capacity limits the events of one call.
     events: Vec<Event>,
     /// Operations that have not been attempted yet.
     submitted: VecDeque<Key>,
@@ -72,7 +73,7 @@ impl Epoll {
         Ok(this)
     }
 
-    /// Registers an eventfd or a timer, so that each of its events wakes a blocked `enter`.
+    /// Registers an eventfd or a timer, so that each write or expiry wakes a blocked `enter`.
     pub(super) fn wake_on(&self, wake_fd: &OwnedFd) -> io::Result<()> {
         let data = EventData::new_u64(fd_number(wake_fd));
         Ok(epoll::add(&self.epoll, wake_fd, data, EDGE_TRIGGERED)?)
@@ -100,7 +101,7 @@ impl Epoll {
             self.attempt(key, operation_of(started, key));
         }
         // Report expired timers after the sockets. A process that was suspended then sees the messages from other nodes
-        // before it handles its next tick.
+        // before it handles its periodic timer.
         while let Some(key) = self.pauses.take_ended() {
             self.outcomes
                 .push_back(Outcome::last(key, Err(Errno::TIME)));
@@ -116,6 +117,7 @@ impl Epoll {
         self.outcomes.pop_front()
     }
 
+    /// Handles a newly submitted operation. It either ends at once, or is left waiting for a descriptor or a deadline.
     fn begin(&mut self, started: &Slots<StartedOperation>, key: Key) {
         let operation = operation_of(started, key);
         if let Operation::Pause { duration } = operation {
@@ -202,6 +204,8 @@ impl Epoll {
         has_ended
     }
 
+    /// Receives into one free buffer. If that fills the buffer, more bytes may be waiting, so the operation is queued
+    /// in `ready` again. Returns `EAGAIN` if no buffer is free.
     fn receive(&mut self, key: Key, socket: &OwnedFd) -> Result<Outcome, Errno> {
         let buffer = self.buffers.next_free().ok_or(Errno::AGAIN)?;
         let buffer_bytes = buffer.len();
@@ -311,6 +315,7 @@ fn fd_number(descriptor: &OwnedFd) -> u64 {
     descriptor.as_raw_fd().cast_unsigned().into()
 }
 
+/// Returns the union of the events that `waiters` wait for.
 fn interest(waiters: &[(Key, EventFlags)]) -> EventFlags {
     waiters.iter().map(|(_, wanted)| *wanted).collect()
 }
@@ -345,8 +350,8 @@ fn send(socket: &OwnedFd, parts: &[SendPart], sent_bytes: usize) -> Result<usize
     net::sendmsg(socket, rest, &mut SendAncillaryBuffer::default(), flags)
 }
 
-/// The pending `Pause` operations, ordered by deadline. They use a timerfd, because before Linux 5.11 the timeout of
-/// epoll has only millisecond resolution.
+/// The pending timers (`Operation::Pause`), ordered by deadline. They share a timerfd, because before Linux 5.11 the
+/// timeout of epoll has only millisecond resolution.
 struct Pauses {
     /// The deadline and the key of each operation.
     ends_ns: BTreeSet<(u64, Key)>,
@@ -376,6 +381,7 @@ impl Pauses {
             .is_some()
     }
 
+    /// Removes and returns the earliest timer, if it has expired.
     fn take_ended(&mut self) -> Option<Key> {
         self.ends_ns
             .first()
@@ -383,7 +389,8 @@ impl Pauses {
         self.ends_ns.pop_first().map(|(_, key)| key)
     }
 
-    /// Sets the timer for the earliest deadline, if there is one. Returns `false` if that deadline has already passed.
+    /// Sets the timerfd for the earliest deadline, if there is one. Returns whether the caller may sleep, which is
+    /// `false` if that deadline has already passed.
     fn arm(&mut self) -> io::Result<bool> {
         let Some(&(end_ns, _)) = self.ends_ns.first() else {
             return Ok(true);

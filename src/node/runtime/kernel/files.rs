@@ -41,7 +41,8 @@ pub(crate) struct FileOptions {
     pub(crate) writes_max: usize,
     /// The descriptor that holds the lock on the data directory.
     pub(crate) directory_lock: Option<Arc<OwnedFd>>,
-    /// A function that each worker calls when it starts. It moves the worker off the CPU to which the shard is pinned.
+    /// A function that each worker calls when it starts. A new thread inherits the shard's CPU affinity, and this
+    /// function lets it run on the other CPUs of the process too.
     pub(crate) unpin: fn(),
 }
 
@@ -185,6 +186,7 @@ impl Queue {
 )]
 fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Call<'a> {
     let borrowed = |file: &'a OwnedFd| File(file.as_fd(), access);
+    // These build the outcome: `moved` from a byte count, `done` from `()`, and `made` from an output.
     let moved = move |result| Outcome::last(key, result);
     let done = move |result: Result<(), Errno>| moved(result.map(|()| 0));
     let made = move |result| match result {
@@ -260,10 +262,11 @@ fn open(path: &CStr, flags: i32) -> Result<OwnedFd, Errno> {
     let flags = OFlags::from_bits_retain(flags.cast_unsigned()) | OFlags::CLOEXEC;
     let file = retry_on_intr(|| fs::open(path, flags, Mode::from_raw_mode(FILE_MODE)))?;
     if !flags.intersects(OFlags::DIRECT | OFlags::DIRECTORY) {
-        // Disable readahead. It would fill the page cache with pages outside the ranges that `evict` is called for.
+        // Disable readahead. `File::evict` drops only the range that was read or written, so pages that were read ahead
+        // would stay in the page cache.
         let _ = fs::fadvise(&file, 0, None, Advice::Random);
-        // Evict the whole file once. Another reader may have cached it in large folios, and evicting a small range does
-        // not drop a folio that extends beyond the range.
+        // Drop the whole file from the page cache once. Another reader may have cached it in large folios, and evicting
+        // a small range does not drop a folio that extends beyond the range.
         File(file.as_fd(), FileAccess::Buffered).evict(0, 0);
     }
     Ok(file)
@@ -276,6 +279,7 @@ struct File<'a>(BorrowedFd<'a>, FileAccess);
 
 impl File<'_> {
     fn write_durable(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
+        // A mutant is a deliberate bug, which tests switch on to check that they notice it.
         if mutant::is(Mutant::SyncLeftOut) {
             return self.write_all(offset_bytes, bytes);
         }
@@ -289,8 +293,8 @@ impl File<'_> {
         Ok(count)
     }
 
-    /// Writes without syncing. Evicting the pages starts their writeback, so a caller that paces its writes does not
-    /// leave all the disk I/O to its final sync.
+    /// Writes without syncing. With buffered I/O, it then evicts the written pages, which starts their writeback. So
+    /// the disk I/O is spread over the writes, and is not all left to the final sync.
     fn write(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
         let count = self.write_all(offset_bytes, bytes)?;
         self.evict(offset_bytes, count);
@@ -303,8 +307,8 @@ impl File<'_> {
         })
     }
 
-    /// Reads from the file. Cached pages are evicted first, because recovery and scrubbing must see the bytes that are
-    /// on the disk.
+    /// Reads from the file. Cached pages are evicted first, because recovery and the checks for disk damage must see
+    /// the bytes that are on the disk.
     fn read(self, offset_bytes: u64, bytes: &mut [u8]) -> Result<usize, Errno> {
         self.evict(offset_bytes, bytes.len());
         let read = self.transfer_all(bytes.len(), |at| {

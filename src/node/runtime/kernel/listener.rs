@@ -111,8 +111,8 @@ pub(crate) fn set_connection_options(socket: &OwnedFd) -> io::Result<()> {
 
 /// Returns whether `error` means that the remote host disappeared without closing the connection.
 ///
-/// The cause is a timeout. But if a router or firewall rejected packets before the timeout, the kernel reports that
-/// rejection instead, so several other error kinds count too.
+/// Such a connection ends with a timeout. But if a router or firewall rejected packets before the timeout, the kernel
+/// reports that rejection instead, so several other error kinds count too.
 pub(crate) fn is_vanished(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -15,7 +15,7 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The permissions of new files. Only the server's user and group can read the files of the data directory.
+/// The permissions of new files. They give no access outside the server's user and group.
 pub(super) const FILE_MODE: libc::mode_t = 0o640;
 pub(super) const DIRECTORY_MODE: libc::mode_t = 0o750;
 
@@ -36,7 +36,8 @@ pub(crate) enum Purpose {
     Connect(Key),
     /// A durable write of the log.
     Write(WriteToken),
-    /// An operation that a background task (a *cold* task) waits for. The key identifies its slot in `ColdIo`.
+    /// An operation that a background task (a *cold* task) waits for. The key identifies the wait in the table of
+    /// `ColdIo`.
     Cold(Key),
     /// Watching the eventfd through which other threads signal new messages in the shard's mailbox.
     Wake,
@@ -123,7 +124,7 @@ pub(crate) enum Operation {
     MakeDirectory { path: CString },
     /// Removes a file.
     Remove { path: CString },
-    /// Completes when `duration` has passed.
+    /// A timer, which completes when `duration` has passed.
     Pause { duration: Duration },
     /// Completes each time that the descriptor becomes readable.
     Watch { file: Descriptor },
@@ -190,7 +191,7 @@ pub(crate) enum Wait {
     Block,
 }
 
-/// One result of an operation, as an I/O driver reports it to `Ring`.
+/// One result of an operation, as an I/O driver (io_uring, epoll or the file threads) reports it to `Ring`.
 pub(super) struct Outcome {
     pub(super) key: Key,
     pub(super) result: io::Result<u32>,

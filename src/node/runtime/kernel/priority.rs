@@ -1,8 +1,8 @@
 //! Sets the scheduling policy of threads that run long computations, such as encoding a checkpoint.
 //!
 //! These threads get a fair share of a busy CPU. If they ran only when the CPU is idle, a log could grow faster than
-//! its checkpoint is written. The CPU usage of encoding is limited instead by the pauses between the pieces of a
-//! checkpoint.
+//! its checkpoint is written. So the policy does not limit their CPU usage. A checkpoint is encoded in pieces, and the
+//! pauses between the pieces provide that limit.
 
 /// Gives the calling thread the policy `SCHED_BATCH`. The thread keeps its full scheduling weight, but does not preempt
 /// a shard when it wakes up. If the kernel forbids the change, the thread keeps its current policy.

@@ -221,6 +221,7 @@ fn send_entry(socket: Fd, parts: &[SendPart], sent_bytes: usize) -> squeue::Entr
         .build()
 }
 
+/// `POLLIN`, with the type that io_uring expects.
 const READABLE: u32 = 1;
 const _: () = assert!(libc::POLLIN == 1);
 
@@ -231,6 +232,8 @@ pub(super) fn watch_entry(file: &OwnedFd) -> squeue::Entry {
         .build()
 }
 
+/// Returns the flags that make a write durable. `Mutant::SyncLeftOut` is a deliberate bug, which tests switch on to
+/// check that they notice it.
 fn durable_flags() -> i32 {
     if mutant::is(Mutant::SyncLeftOut) {
         0

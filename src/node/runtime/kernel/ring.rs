@@ -58,10 +58,11 @@ enum Backend {
     Epoll(Epoll),
 }
 
-/// The I/O driver of one shard, and its operations in flight. Only the thread that created it may use it.
+/// The I/O driver of one shard, and its operations in flight. Despite the name, it may use epoll instead of io_uring.
+/// Only the thread that created it may use it.
 pub(crate) struct Ring {
     backend: Backend,
-    /// The worker threads for file operations. `None` if `with_files` has started none.
+    /// The worker threads for file operations. `None` unless `with_files` has started them.
     files: Option<FileThreads>,
     /// The operations whose last completion has not been taken yet.
     started: Slots<StartedOperation>,
@@ -69,8 +70,8 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// Creates a ring that uses io_uring, and tests it with a receive. The kernel keeps `directory_lock` open as long
-    /// as any operation of the ring is in flight.
+    /// Creates a ring that uses io_uring, and tests it with a receive. The kernel keeps `directory_lock`, the lock on
+    /// the data directory, open as long as any request of the io_uring is in flight.
     pub(crate) fn uring(
         sizes: ReceiveBufferSizes,
         directory_lock: Option<&OwnedFd>,

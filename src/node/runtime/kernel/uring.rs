@@ -32,6 +32,7 @@ const RETRIES_MAX: u8 = 100;
 
 /// The io_uring driver of one shard.
 pub(super) struct Uring {
+    /// The ring itself, with its submission queue and its completion queue.
     kernel: IoUring,
     /// Requests that are not in the submission queue yet, usually because it was full.
     unsent: VecDeque<squeue::Entry>,
@@ -52,6 +53,7 @@ impl Uring {
         sizes: ReceiveBufferSizes,
         directory_lock: Option<&OwnedFd>,
     ) -> Result<Self, UringRefusal> {
+        // Converts the error of a failed registration.
         let unregistered = |error| UringRefusal::new("io_uring_register", &error);
         let kernel = IoUring::builder()
             .setup_single_issuer()
@@ -139,8 +141,8 @@ impl Uring {
         true
     }
 
-    /// Submits the queued requests, and lets the kernel post completions. With `Wait::Block`, waits for at least one
-    /// completion.
+    /// Submits the queued requests, and lets the kernel post completions. With `Wait::Block`, waits for a completion,
+    /// unless the system call returns early with a temporary error.
     pub(super) fn enter(&mut self, wait: Wait) -> io::Result<()> {
         loop {
             self.fill_submissions();
@@ -160,8 +162,8 @@ impl Uring {
     /// Enters the ring repeatedly, until the kernel has posted its deferred completions.
     ///
     /// Since Linux 6.13, one system call posts at most 20 of them. Without the repetition, a shard with many
-    /// connections would handle few requests per iteration of its event loop, and would send and write them in small
-    /// batches.
+    /// connections would see few client requests per iteration of its event loop. Its network sends and log writes
+    /// would then be in small batches.
     fn finish_deferred(&mut self) -> io::Result<()> {
         for _ in 0..FURTHER_ENTERS_MAX {
             if !self.kernel.submission().taskrun() {
@@ -177,10 +179,13 @@ impl Uring {
         Ok(())
     }
 
+    /// Returns whether the completion queue has an entry. Does not take the entry.
     pub(super) fn peek_completion(&mut self) -> bool {
         !self.kernel.completion().is_empty()
     }
 
+    /// Takes the next result from the completion queue, skipping wake-ups and results that lead to a retry. `all` holds
+    /// the operations in flight.
     pub(super) fn next_outcome(&mut self, all: &mut Slots<StartedOperation>) -> Option<Outcome> {
         loop {
             let entry = self.kernel.completion().next()?;
@@ -281,6 +286,7 @@ impl Uring {
         }
     }
 
+    /// Calls `io_uring_enter` once. `want` is the number of completions to wait for.
     fn enter_once(&mut self, want: usize) -> io::Result<()> {
         let flags = self.enter_flags().bits();
         let submissions = self.kernel.submission().len();
@@ -324,7 +330,7 @@ mod tests {
         Some((ring, all))
     }
 
-    /// Lets the kernel end what was started, and tells the ring that the kernel could not do it just then.
+    /// Waits for the completion, and treats it as `EAGAIN`. Returns whether the operation was resubmitted.
     fn fail_for_now(ring: &mut Uring, all: &mut Slots<StartedOperation>) -> bool {
         ring.enter(Wait::Block).unwrap();
         let entry = ring.kernel.completion().next().expect("it has ended");
@@ -332,6 +338,7 @@ mod tests {
         ring.try_again(key, all.find_mut(key).unwrap(), -libc::EAGAIN)
     }
 
+    /// An operation that fails with `EAGAIN` is retried at most `RETRIES_MAX` times.
     #[test]
     fn what_the_kernel_cannot_do_just_then_is_asked_for_again_so_often() {
         let Some((mut ring, mut all)) = ring_with(Operation::Size { file: null() }) else {
@@ -372,7 +379,7 @@ mod tests {
         assert_eq!(is_iowait(&ring), !can_be_told);
     }
 
-    /// What one lost is told by the first failure only.
+    /// Only the first failed sync reports lost data. A retry could succeed, and hide the loss.
     #[test]
     fn a_sync_is_never_repeated() {
         if let Some((mut ring, mut all)) = ring_with(Operation::Sync { file: null() }) {

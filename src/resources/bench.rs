@@ -1,9 +1,10 @@
-//! The state machine for the load generator. It keeps a command count and a hash for each session, and a total count
-//! for all sessions.
+//! The state machine for the load generator. For each session, it keeps a command count and a hash chain: each command
+//! is hashed together with the previous hash. It also keeps a total count for all sessions, which grows with the log
+//! index.
 //!
 //! The generator computes the same hash chain from the commands that it has sent. So the output of a session's `n`th
 //! command must have the count `n` and the chain's value at that point. The generator therefore notices at once if a
-//! command was lost, duplicated or reordered. The total grows with the log index.
+//! command was lost, duplicated or reordered.
 //!
 //! ```text
 //!  Append   sequence u64 | filler          ->  count u64 | hash u64 | total u64

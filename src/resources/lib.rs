@@ -1,4 +1,5 @@
-//! The state machines that come with Margay, one per module, together with the types of their operations.
+//! The state machines that come with Margay, one per module, together with the types of their operations. In the names
+//! of this crate, *ready* means ready-made, that is, built in.
 //!
 //! * `bench` is for the load generator. Its outputs prove that each command is applied exactly once.
 //! * `map` stores byte keys and values, with versions for compare-and-set, and notifies watchers of changes.
@@ -12,8 +13,9 @@
 //!
 //! * Applying a log entry gives the same result on every replica. So the sizes that count towards a limit are computed
 //!   from constants, and are not measurements of memory.
-//! * A change to the result of an entry takes effect only with a new version of the machine or of the cluster. Each
-//!   machine still implements its older versions, so that the nodes of a cluster can be upgraded one by one.
+//! * A code change that alters the result of applying an entry must be gated on a new version of the machine or of the
+//!   cluster. Each machine still implements its older versions, so that the nodes of a cluster can be upgraded one by
+//!   one.
 
 #![no_std]
 // The crate `margay-described` builds this source again, with the feature `json`. Without this line, `cargo test --lib`
@@ -49,8 +51,8 @@ mod json {
     pub(crate) use describe;
 }
 
-/// Adds the built-in state machines to a registry, under the names by which keyspaces refer to them. Another machine
-/// that is called `kv`, `lock` or `queue` takes precedence.
+/// Adds the built-in (ready-made) state machines to a registry, under the names by which keyspaces refer to them. If
+/// the user registers a machine named `kv`, `lock` or `queue`, it takes precedence over the built-in one.
 ///
 /// # Panics
 /// Panics if the name `bench` or `map` is already taken.
@@ -64,7 +66,7 @@ pub fn ready_machines(registry: Registry) -> Registry {
         .machine_by_default::<kv::Kv>("kv")
 }
 
-/// Adds the JSON descriptions of the built-in state machines to a catalog.
+/// Adds the JSON descriptions of the built-in (ready-made) state machines to a catalog.
 #[cfg(feature = "json")]
 #[must_use]
 pub fn ready_descriptions(catalog: json::Catalog) -> json::Catalog {

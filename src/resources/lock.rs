@@ -63,8 +63,8 @@ const SKIPPED_MAX: usize = SESSION_REQUESTS_MAX;
 /// its requests are not removed yet.
 const ENDED: u64 = 0;
 
-/// The number of requests from which a session's count is cached in `Locks::counts`. Fewer requests are counted one by
-/// one.
+/// A session's number of requests is cached in `Locks::counts` once it has at least this many. Fewer requests are
+/// counted one by one.
 const CACHED_COUNT_MIN: usize = 16;
 
 /// Requests a lock. An `Outcome` event reports the result, whether the result is known at once or only later. There is
@@ -247,10 +247,12 @@ impl Locks {
         if context.rules() >= Rules::READERS {
             self.owned.insert((session, ENDED), ());
         }
-        // This cannot fail, because the limit on timers is high enough for these timers too.
+        // This cannot fail: the assertion after `REQUESTS_MAX` leaves room for `CLEAR` timers within the limit on
+        // timers.
         let _ = context.schedule((CLEAR, session), Duration::ZERO, None);
     }
 
+    /// Sends the event that grants a lock to its new holder. Since version 2, also records the time of the grant.
     fn grant(
         &mut self,
         context: &mut Context<Self>,
@@ -319,7 +321,7 @@ impl Machine for Locks {
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
-    /// `Acquire` takes a lock, which its session then holds.
+    /// Command 1, `Acquire`, takes a lock, which its session then holds.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[1];
 
     fn new((): ()) -> Self {
@@ -466,6 +468,7 @@ impl Residual for Locks {
         frozen
     }
 
+    /// Decodes a checkpoint of version 1, which lacks `granted_ns`.
     fn read_old(_: u32, bytes: &mut Stream) -> Option<Result<Self, DecodeError>> {
         let read = Decode::decode_from(bytes, &Arena::default());
         Some(read.map(|(queues, names, owned)| Self {

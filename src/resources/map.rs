@@ -205,7 +205,8 @@ pub struct Map {
     /// Size of the state, in bytes, as defined by [`entry_bytes`].
     state_bytes: u64,
     limits: Limits,
-    /// The watches and the recent deletions. `None` until the first change or watch under version 3 or later.
+    /// The watches and the recent deletions. `None` until the first change or watch under version 3 or later of the
+    /// machine.
     watchers: Option<Watchers>,
     /// The buffers of the last event, which are reused for the next event. They are not part of the replicated state.
     spare: EventBuffers,
@@ -214,7 +215,7 @@ pub struct Map {
 /// Reusable buffers for an event and the list of its receivers.
 #[derive(Debug, Default)]
 struct EventBuffers {
-    /// The last event that reported a put.
+    /// The last event that reported a put, kept so that its buffers can be reused.
     put: Option<Change>,
     sessions: Vec<SessionId>,
 }
@@ -334,14 +335,14 @@ impl Machine for Map {
     type Options = Limits;
     type Event = Change;
     const NAME: Option<&'static str> = Some("map");
-    /// `Watch` creates a watch, which its session then holds.
+    /// Command 5, `Watch`, creates a watch, which its session then holds.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[5];
     /// Version 2 added [`CompareAndDelete`], and version 3 added [`Watch`]. Version 4 enforces [`KEY_WATCHES_MAX`], and
     /// remembers only the beginning of a very long key that is deleted.
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[4];
-    /// A client that may only read can send [`Watch`] and [`Unwatch`].
+    /// A client that may only read can send commands 5 and 6, [`Watch`] and [`Unwatch`].
     const COMMANDS_FOR_READERS: &'static [u16] = &[5, 6];
 
     fn new(limits: Limits) -> Self {

@@ -20,7 +20,8 @@ pub struct NamedOption {
 }
 
 impl NamedOption {
-    /// Returns whether the value is a plain number and not a size. If so, ignore [`Self::unit`].
+    /// Returns whether the value is a plain number and not a size in bytes. If so, ignore [`Self::unit`], which says
+    /// `Bytes` even then.
     #[must_use]
     pub fn is_count(&self) -> bool {
         !self.name.contains("bytes")

@@ -24,8 +24,8 @@ impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>, P: Fn() -> I, F: Fn
     for PrefetchedMap<P, F>
 {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // `is_on_trial` means that the state is being serialized again only to check whether it skips fields. The pairs
-        // skip none, so they need not be visited.
+        // After a state was encoded, it is serialized a second time, only to detect fields that serde skips.
+        // `is_on_trial` is true during that pass. The pairs skip no fields, so they need not be visited.
         if is_on_trial() {
             return serializer.serialize_map(Some(0))?.end();
         }

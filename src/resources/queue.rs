@@ -8,16 +8,16 @@
 //!              └──── Retry ─────  dead
 //! ```
 //!
-//! Items are taken in the order in which they became due, except that returned items come first. A worker may be
-//! suspended for longer than its lease, so two workers can have the same item. Each take has a *fence* (a fencing
-//! token), and only the newer fence can acknowledge the item.
+//! Items are taken in the order in which they became due. But items that were taken before, and are waiting again, come
+//! first. A worker may be suspended for longer than its lease, so two workers can have the same item. Each take has a
+//! *fence* (a fencing token), and only the newer fence can acknowledge the item.
 //!
-//! When a lease ends because it expired or its session ended, it is unknown which of its items made the worker fail. So
-//! since version 2 of the machine, the try counts only if the item was the last one left under the lease. Each item of
-//! such a lease is handed out alone the next time.
+//! A lease can cover several items. If it expires or its session ends, it is unknown which of them made the worker
+//! fail. So since version 2 of the machine, this counts as a failed try only for an item that was the last one left
+//! under the lease. Each item of such a lease is handed out alone the next time.
 //!
-//! `store` has the items, which the machine keeps in their log entries. `state` has the data that goes into
-//! checkpoints: a cursor for each queue, and the status of the items that are leased, returned or dead.
+//! The module `store` has the items, which the machine keeps in their log entries. The module `state` has the data that
+//! goes into checkpoints: a cursor for each queue, and the status of the items that are leased, waiting again or dead.
 
 mod commands;
 mod item_key;

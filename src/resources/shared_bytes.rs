@@ -161,8 +161,8 @@ impl<'de> Deserialize<'de> for SharedBytes {
             }
 
             fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Self::Value, E> {
-                // If the checkpoint is being decoded only to verify it, the value is dropped at once, so the bytes are
-                // not copied.
+                // `is_on_trial` means that a checkpoint is being decoded only to verify it. The value is then dropped
+                // at once, so the bytes are not copied.
                 Ok(if is_on_trial() { &[] } else { bytes }.into())
             }
         }

@@ -80,6 +80,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
+    /// Parses a DER-encoded certificate. Returns `None` if it is malformed.
     pub(crate) fn read(der: CertificateDer<'static>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(&der).ok()?;
         let alternatives = parsed.subject_alternative_name().ok().flatten();
@@ -149,6 +150,7 @@ impl Certificate {
         self.unit(NODE_UNIT)
     }
 
+    /// Returns the rest of the first organisational unit that begins with `prefix`.
     pub(crate) fn unit(&self, prefix: &str) -> Option<&str> {
         self.units.iter().find_map(|it| it.strip_prefix(prefix))
     }
@@ -219,6 +221,7 @@ impl Certificate {
         }
     }
 
+    /// Returns whether `other` names this certificate's subject as its issuer. Does not verify the signature.
     pub(crate) fn is_issuer_of(&self, other: &Self) -> bool {
         self.subject == other.issuer
     }

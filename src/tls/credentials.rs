@@ -18,10 +18,10 @@ use rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocol
 use std::path::Path;
 use std::sync::Arc;
 
-/// How long before a certificate expires the warning begins. For a short-lived certificate, the time is reduced to its
-/// lifetime divided by [`NOTICE_DIVISOR`]. So a one-day certificate that is renewed twice a day causes no warning.
+/// Warn this long before a certificate expires, but only in the last quarter of its lifetime (see [`NOTICE_DIVISOR`]).
+/// So a one-day certificate that is renewed twice a day causes no warning.
 const NOTICE_SECONDS: u64 = 14 * 24 * 3_600;
-/// The warning lasts for at most a certificate's lifetime divided by this number.
+/// A certificate's lifetime divided by this number is the longest advance notice of its expiry.
 const NOTICE_DIVISOR: u64 = 4;
 
 /// The purpose of a set of credentials, which determines how strictly they are validated when they are read.
@@ -135,7 +135,10 @@ impl Credentials {
         &self.authorities
     }
 
-    /// Returns the certificate that expires first, among this side's own certificate and its chain of issuers.
+    /// Returns the certificate that expires first, among this side's own certificate and its issuers.
+    ///
+    /// The chain of issuers is followed for as many steps as the certificate file has certificates. So if an
+    /// intermediate authority is only in the CA file, the root above it may not be considered.
     #[must_use]
     pub fn first_to_expire(&self) -> &Certificate {
         let mut link = self.certificate();
@@ -229,8 +232,9 @@ impl Credentials {
         with_alpn(server, protocols)
     }
 
-    /// Returns the rustls configuration of a server that accepts TLS 1.2 as well as TLS 1.3, and offers the given
-    /// application protocols through ALPN. It treats clients as [`ClientCertificates::Required`] describes.
+    /// Returns the rustls configuration of a server that accepts the versions from TLS 1.2 upwards, that is, 1.2 and
+    /// 1.3. It offers the given application protocols through ALPN, and treats clients as
+    /// [`ClientCertificates::Required`] describes.
     #[must_use]
     pub fn server_from_tls12(&self, protocols: &[&str]) -> Arc<ServerConfig> {
         with_alpn(&self.tls12_server, protocols)
@@ -261,8 +265,8 @@ pub(crate) fn read_certificates(path: &Path, bytes: &[u8]) -> Result<Vec<Certifi
     all.ok_or_else(|| FileError::new(path, "a certificate in it is damaged"))
 }
 
-/// Reads the certificate chain and the private key. The certificate that matches the key is moved to the front, because
-/// some tools write the authority first.
+/// Reads the certificate chain and the private key. Some tools write the chain with the root first. So the certificates
+/// up to the one that matches the key are reversed, which puts that one first.
 fn read_chain(
     files: &Files,
     contents: &Contents,
@@ -335,8 +339,12 @@ fn describe_error(error: &Error) -> String {
     }
 }
 
-/// Checks whether a server that trusts the CA file `authorities` would accept a client with the file `certificate`.
-/// Returns `None` if so. Otherwise returns the reason, as a phrase that continues the words "the certificate".
+/// Checks whether a server that trusts the CA file `authorities` would accept the client certificate in the file
+/// `certificate`. Returns `None` if so. Otherwise returns the reason, as a phrase that continues the words "the
+/// certificate".
+///
+/// The client's own certificate must come first in its file. Unlike `Credentials::read`, this function does not reorder
+/// the chain.
 ///
 /// # Errors
 /// Fails if a file cannot be read, or contains no valid certificate.

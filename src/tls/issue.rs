@@ -162,6 +162,7 @@ impl Authority {
     }
 }
 
+/// Sets the subject (common name and organisational unit) and the validity period in `params`.
 fn subject(
     mut params: CertificateParams,
     (name, unit): (&str, &str),

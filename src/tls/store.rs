@@ -24,8 +24,8 @@ pub enum ReloadResult {
 pub struct Store {
     files: Files,
     usage: Usage,
-    /// Locked while the files are read. It is separate from `state`, so that a thread that needs the credentials never
-    /// waits for the disk.
+    /// The contents of the files. This lock is held while they are read. It is separate from `state`, so that a thread
+    /// that needs the credentials never waits for the disk.
     file_state: Mutex<FileState>,
     /// The current credentials, and the reason why the files were last rejected, if they were.
     state: Mutex<(Arc<Credentials>, Option<FileError>)>,
@@ -80,8 +80,8 @@ impl Store {
         self.keep_hosts_of(vec![address.to_owned()]);
     }
 
-    /// Makes reloads reject a certificate that is not valid for one of the hosts of `addresses`, if the current
-    /// certificate is valid for it. The addresses have the form `host:port`, and replace those of earlier calls.
+    /// Makes reloads reject a certificate that loses any host of `addresses`: the current certificate is valid for that
+    /// host, but the new one is not. The addresses have the form `host:port`, and replace those of earlier calls.
     pub fn keep_hosts_of(&self, addresses: Vec<String>) {
         *lock(&self.addresses) = addresses;
     }
@@ -130,7 +130,7 @@ impl Store {
     }
 
     /// Builds the credentials that would replace the current ones, and checks that they are an acceptable replacement.
-    /// Increments the epoch if a trusted authority was removed.
+    /// If a trusted authority was removed, they get the next epoch (see `Credentials::epoch`).
     fn successor(&self, contents: &Contents) -> Result<Credentials, FileError> {
         let old = self.current();
         let mut new = Credentials::new(&self.files, contents, self.usage)?;

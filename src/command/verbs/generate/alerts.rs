@@ -46,6 +46,7 @@ struct Alert {
     remedy: &'static str,
 }
 
+/// Builds a list of `Alert`s from rows of the form `name, severity, minutes, summary, remedy, expression;`.
 macro_rules! alerts {
     ($(
         $name:literal, $severity:ident, $minutes:expr,
@@ -204,7 +205,7 @@ fn gateway_alerts(job: &str) -> Vec<Alert> {
     }
 }
 
-/// Returns the alerts for doors (etcd proxies), and for the keyspace that stores their data.
+/// Returns the alerts for doors (etcd proxies), and for the keyspace that stores the etcd clients' keys.
 fn door_alerts(job: &str) -> Vec<Alert> {
     let of = |name: &str| format!("margay_etcd_{name}{{{job}}}");
     let calls = |codes: &str| {

@@ -92,6 +92,7 @@ impl BackupUnits {
             ("timer", timer),
         ] {
             let path = units.join(format!("{name}-backup.{kind}"));
+            // `ResultLost` is the code for output that cannot be written.
             fs::write(&path, text).map_err(|error| {
                 Failure::new(Code::ResultLost)
                     .with("file", path.display())
@@ -110,8 +111,8 @@ impl BackupUnits {
         )))
     }
 
-    /// Returns the schedule after validating it, with `systemd-analyze` if that is installed. systemd would load a
-    /// timer with an invalid time, and never start it.
+    /// Returns the schedule after validating it, with `systemd-analyze` if that is installed. systemd itself would
+    /// refuse a malformed time only later, and would silently accept a time that never occurs.
     fn checked_schedule(&self) -> Result<&str, Failure> {
         let schedule = self.schedule.as_deref().unwrap_or(SCHEDULE_DEFAULT);
         let is_plain = !schedule.is_empty()
@@ -119,6 +120,7 @@ impl BackupUnits {
         let parsed = Command::new("systemd-analyze")
             .args(["calendar", "--", schedule])
             .output();
+        // Whether `systemd-analyze` accepts the schedule, and says that the timer will fire.
         let comes = |it: Output| {
             it.status.success() && !String::from_utf8_lossy(&it.stdout).contains(": never")
         };
@@ -149,7 +151,7 @@ fn require_same_backups(unit: &Path, new: &str) -> Result<(), Failure> {
 }
 
 /// Returns whether two units back up the same cluster to the same folder. If both units name their cluster, the names
-/// must match. Otherwise, one common endpoint is enough.
+/// must match. Otherwise, the clusters count as the same if the units have an endpoint in common.
 fn takes_same_backups(old: &str, new: &str) -> bool {
     let both = |key: &str, ends: &[char]| {
         [old, new].map(|unit| unit.split_once(key)?.1.split(ends).next())

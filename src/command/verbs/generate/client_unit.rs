@@ -14,7 +14,7 @@ use std::path::PathBuf;
 pub(super) struct ClientCommand {
     /// The value of `ExecStart=`.
     pub(super) line: String,
-    /// The paths of the binary and of the files that the command reads.
+    /// The paths of the binary and of the files that the command reads, including the targets of symbolic links.
     pub(super) paths: Vec<String>,
 }
 
@@ -94,6 +94,7 @@ impl ClientCommand {
     }
 }
 
+/// Returns the failure for options that are used wrongly.
 pub(super) fn misused(reason: String) -> Failure {
     Failure::new(Code::Misused).with("reason", reason)
 }

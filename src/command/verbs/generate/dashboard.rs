@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// The number of panels side by side.
 const COLUMNS: usize = 3;
-/// The width of a panel, in units of Grafana's grid.
+/// The width of a panel in a full line of `COLUMNS` panels, in units of Grafana's grid.
 const WIDTH: usize = 8;
 /// The height of a panel, in units of Grafana's grid.
 const HEIGHT: usize = 7;
@@ -43,6 +43,7 @@ impl Dashboard {
     }
 }
 
+/// Returns a reference to the Prometheus data source that the viewer has chosen.
 fn source() -> Value {
     json!({ "type": "prometheus", "uid": "${source}" })
 }
@@ -160,6 +161,7 @@ fn panels() -> Vec<Value> {
         }
     }
     let width = COLUMNS * WIDTH / QUEUE_PANELS.len();
+    // `sum` is the name of the PromQL aggregation, which may also be `max`.
     for (column, (title, names, sum, unit)) in QUEUE_PANELS.into_iter().enumerate() {
         let chosen = SELECTOR.replace('}', &format!(",name=~\"{names}\"}}"));
         let query = format!("{sum} by (keyspace, name) ({}{chosen})", MACHINE.name);
@@ -176,6 +178,7 @@ fn panels() -> Vec<Value> {
     panels
 }
 
+/// Returns the queries of a metric's panel, which Grafana calls *targets*.
 fn targets(metric: &Metric) -> Vec<Value> {
     let name = metric.name;
     let labels = ["instance"].iter().chain(metric.labels);

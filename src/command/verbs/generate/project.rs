@@ -25,8 +25,8 @@ const FILES: [(&str, &str); 8] = files![
     "tests/application.rs"
 ];
 
-/// The names that a project cannot have: those of its dependencies and other programs, and those that Rust or Cargo
-/// reserve.
+/// The names that a project cannot have: those of the template's dependencies, client binaries and test, and those that
+/// Rust or Cargo reserve.
 const RESERVED_NAMES: &str = "margay margay_client margay_json margay_machine schemars serde tokio visit visit_async \
     application std core alloc test build deps examples incremental abstract as async await become box break const \
     continue crate do dyn else enum extern false final fn for gen if impl in let loop macro match mod move mut \
@@ -79,7 +79,8 @@ impl Project {
         ))
     }
 
-    /// Renames the package and its server binary in a file of the template. The state machine keeps the name `visits`.
+    /// Replaces `visits`, the name of the template's package and server binary, with the project's name in the text of
+    /// one file. The template's state machine is also called `visits`, and keeps that name.
     fn with_project_name(&self, text: &str) -> String {
         let name = &self.name;
         text.replace("= \"visits\"", &format!("= \"{name}\""))
@@ -88,6 +89,7 @@ impl Project {
     }
 }
 
+/// Validates a project name from the command line.
 fn name(text: &str) -> Result<String, String> {
     let is_plain = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || "-_".contains(it);
     if !text.starts_with(|it: char| it.is_ascii_lowercase()) || !text.chars().all(is_plain) {

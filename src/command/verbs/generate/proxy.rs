@@ -122,7 +122,7 @@ impl ProxyUnit {
     }
 }
 
-/// Fails if `option` is given. `whose` names the kind of unit that the option is meant for.
+/// Fails if `option` is given. `whose` completes the error message "OPTION is for ...".
 fn reject_option(option: Option<&String>, whose: &str) -> Result<(), Failure> {
     option.map_or(Ok(()), |option| {
         Err(misused(format!("`{option}` is for {whose}")))

@@ -10,9 +10,10 @@ const READ: u32 = 4;
 /// The permission bit `x`, which allows entering a folder.
 const ENTER: u32 = 1;
 
-/// Prints a warning for each path that `user` cannot read. Considers only the permission bits, and skips a user or a
-/// file that does not exist yet.
+/// Prints a warning for each path that `user` cannot read, judging only by the permission bits. Does nothing if the
+/// user does not exist yet. For a file that does not exist yet, checks only its existing folders.
 pub(super) fn warn<'a>(console: &Console, user: &str, paths: impl Iterator<Item = &'a str>) {
+    // `owner` holds the uid of `user`, not that of a file's owner. So `[0]` means that `user` is root.
     let (Some(owner), Some(groups)) = (ids("-u", user), ids("-G", user)) else {
         return;
     };

@@ -123,6 +123,7 @@ fn parse_plain(text: &str) -> Result<String, String> {
     }
 }
 
+/// Validates the URL that `--git` names.
 fn url(text: &str) -> Result<String, String> {
     let url = parse_plain(text).ok().filter(|it| it.contains("://"));
     let advice = "write a URL, such as https://HOST/PATH, ssh://git@HOST/PATH or file:///PATH";

@@ -66,6 +66,8 @@ struct Service {
 }
 
 impl Systemd {
+    /// Returns the unit to print. With `--backup`, writes the units to files instead, and returns instructions for
+    /// enabling them.
     pub(super) fn text(&self, console: &Console, globals: &Globals) -> Result<String, Failure> {
         let account = Account {
             user: self.user()?,

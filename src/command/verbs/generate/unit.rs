@@ -16,6 +16,7 @@ pub(super) struct Account {
     pub(super) binary: String,
 }
 
+/// Returns the program's name for use in unit names, with unusual characters replaced by `-`.
 pub(super) fn unit_name() -> String {
     program::name().replace(|it: char| !it.is_alphanumeric() && !"_-.".contains(it), "-")
 }

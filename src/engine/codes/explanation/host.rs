@@ -4,8 +4,8 @@
 use super::Explanation;
 
 pub(super) const START_WAITS: Explanation = Explanation {
-    meaning: "No interface has the address of `listen`, or the data directory has no node in it. After a boot both \
-              may come late. The line says which is missing.",
+    meaning: "No interface has the address of `listen`, or the data directory has no node in it. After a boot, the \
+              address or the mount may appear late. The log message says which is missing.",
     danger: "The node does not serve while it waits. If the setting has a typing mistake, what it waits for never \
              comes.",
     done: "The node checks four times a second, and starts as soon as the address and the directory are there. Under \
@@ -13,7 +13,7 @@ pub(super) const START_WAITS: Explanation = Explanation {
            or M111.",
     remedy: "Compare `margay config show --sources` with `ip address` and `findmnt`. Bring the interface up, mount \
              the disk, or correct the setting and restart.",
-    avoid: "Do not format the directory of a member whose disk is only not mounted.",
+    avoid: "Do not format a member's directory: its disk may just not be mounted.",
     concerns: &["listen", "data", "M103", "M111"],
 };
 
@@ -43,7 +43,7 @@ pub(super) const OTHER_OWNER: Explanation = Explanation {
               to root.",
     danger: "The next start as that user fails with M116.",
     done: "The process goes on, and changes no owner.",
-    remedy: "Stop the node, and give the files back with the command in the line. Then run `margay check config` as \
+    remedy: "Stop the node, and give the files back with the command in the warning. Then run `margay check config` as \
              the user of the service.",
     avoid: "Do not run the node of a service as root to try something. Use `sudo -u USER`.",
     concerns: &["data", "User=", "M116"],
@@ -52,21 +52,22 @@ pub(super) const OTHER_OWNER: Explanation = Explanation {
 pub(super) const FILE_OVERRIDDEN: Explanation = Explanation {
     meaning: "A setting is in the configuration file and in the environment, with different values. The variable \
               wins. The unit of `margay generate systemd` may set one.",
-    danger: "The line in the file has no effect.",
+    danger: "The value in the configuration file has no effect.",
     done: "Margay uses the value of the variable.",
     remedy: "Remove one of the two. For a generated unit, generate it again: it leaves out what the file sets. \
              `systemctl cat` shows the variables of a service.",
-    avoid: "Do not expect a restart alone to apply the line.",
+    avoid: "Do not expect a restart alone to apply the value in the file.",
     concerns: &["--config", "Environment=", "margay config show"],
 };
 
 pub(super) const DOUBTFUL_VALUE: Explanation = Explanation {
-    meaning: "A setting has a valid value that people often write with another meaning: a bare number of a core, a \
-              path with `~`, names without commas, or a port of `listen` that no node of `cluster.nodes` has. The code \
-              also warns of a `cluster.found_until` that lies too far ahead, and of etcd's environment variables, \
-              which `margay etcd` ignores.",
-    danger: "Depending on the setting, the node gets one shard permanently, looks in another directory, knows no \
-             administrator, or is never found by the other founders.",
+    meaning: "A setting has a valid value that is probably a mistake. The message says which. The code also warns of a \
+              `cluster.found_until` that lies too far ahead, and of etcd's environment variables, which `margay etcd` \
+              ignores.",
+    danger: "`--cores 4` means core 4, not four cores, so the node gets one shard permanently. `~` is not expanded, so \
+             such a path leads to another directory. Administrators' names without commas count as one name, so none \
+             of them is recognised. If `cluster.nodes` lacks the port of `listen`, the other founders may never find \
+             the node.",
     done: "Margay uses the value as it is written.",
     remedy: "Write it as the message says. If the value is what you mean, there is nothing to do.",
     avoid: "Do not start a new node before its cores are right: its directory keeps the number of shards.",
@@ -84,15 +85,15 @@ pub(super) const CORES_CROWDED: Explanation = Explanation {
               which `--cores auto` does not take.",
     danger: "None for data. Shards wait for the processor, so commands are slow and leaders may change.",
     done: "The node runs with the number of shards that its directory has.",
-    remedy: "Give the node more cores or a higher quota, or replace it by a node with fewer shards. Name isolated \
-             cores in `--cores` only, and leave the process on the others.",
+    remedy: "Give the node more cores or a higher quota, or replace it by a node with fewer shards. List isolated \
+             cores in `--cores`, but keep them out of the process's CPU affinity.",
     avoid: "Do not name isolated cores in CPUAffinity= of the service.",
     concerns: &["shards.cores", "CPUQuota=", "CPUAffinity="],
 };
 
 pub(super) const MANAGER_NOT_NOTIFIED: Explanation = Explanation {
     meaning: "NOTIFY_SOCKET is set, but the node cannot send to it. The variable may be inherited, or a sandbox hides \
-              the socket. Names that begin with @ are not supported.",
+              the socket.",
     danger: "A service manager that waits for the node never sees it ready, or ends it when its watchdog runs out.",
     done: "The node serves requests, and keeps trying to send its notifications.",
     remedy: "Let the service reach the socket, and allow AF_UNIX. If the node does not run as a service, unset the \
@@ -106,12 +107,12 @@ pub(super) const MANAGER_NOT_NOTIFIED: Explanation = Explanation {
 };
 
 pub(super) const COPY_ON_WRITE: Explanation = Explanation {
-    meaning: "The file system needs new room for each write to the log. ZFS always does. btrfs does for files without \
-              the attribute C. btrfs and XFS do for blocks that a copy or a snapshot shares. \
-              A sparse copy has holes.",
+    meaning: "Overwriting the log needs new disk space. On ZFS it always does. On btrfs it does for files without \
+              `chattr +C`. It also does in blocks that are shared with a snapshot or a reflink copy, and in the holes \
+              of a sparse file.",
     danger: "If the disk gets full, the node ends (M201) instead of refusing commands. Nothing acknowledged is lost.",
-    done: "The node marked its folders so that new files are not copied, and filled holes and unshared blocks as far \
-           as it could.",
+    done: "As far as it could, the node turned off copy-on-write for new files, allocated the holes, and made shared \
+           blocks private.",
     remedy: "Keep room free on this disk. Delete the copy or the snapshot. On btrfs, stop the node, make a new \
              directory, give it `chattr +C`, copy all into it without reflinks, and put it in place of the old one.",
     avoid: "Do not back up a node with snapshots: use `margay backup create`.",
@@ -120,9 +121,9 @@ pub(super) const COPY_ON_WRITE: Explanation = Explanation {
 
 pub(super) const LARGE_PAGES: Explanation = Explanation {
     meaning: "The node uses buffered files, and the pages of this kernel are larger than the 4 KiB blocks of the log. \
-              Writing a batch may write its acknowledged neighbours again.",
-    danger: "On a disk that damages what it writes during a power cut, those neighbours can be damaged, too. The node \
-             then needs other members for its repair.",
+              Writing a batch may rewrite earlier, acknowledged batches in the same page.",
+    danger: "On a disk that damages what it writes during a power cut, those earlier batches can be damaged, too. The \
+             node then needs other members for its repair.",
     done: "The node runs, and syncs each batch as usual.",
     remedy: "Use a file system with direct I/O, a kernel with pages of 4 KiB, or a disk with power-loss protection.",
     avoid: "Do not run all members of a group like this on one power supply.",

@@ -56,8 +56,8 @@ impl Checksums {
         hello.common_version() >= Some(Rules::TRUST.number())
     }
 
-    /// Creates the state for a connection whose first `bytes` bytes must be left unchanged, for example because they
-    /// are the hello (the handshake). The first frame header follows them.
+    /// Creates the state for a connection whose first frame begins after `bytes` bytes. Those bytes are left unchanged.
+    /// They contain, for example, the hello (the handshake).
     #[must_use]
     pub const fn behind(bytes: usize) -> Self {
         Self { skip_bytes: bytes }

@@ -102,7 +102,7 @@ impl Genesis {
     }
 
     /// Creates a genesis with the cluster version `rules`. From `Rules::MEMBERS` on, the nodes are numbered in the
-    /// order of the list. Older rules sort them by their incarnations.
+    /// order in which `nodes` lists them. Under older versions, they are sorted by their incarnations.
     ///
     /// # Errors
     /// Fails for the same reasons as [`Self::new`].
@@ -322,6 +322,7 @@ fn check_text(
     Ok(())
 }
 
+/// Decodes the first `length` bytes as UTF-8. Returns that text and the remaining bytes.
 fn text<'a>(
     what: &'static str,
     bytes: &'a [u8],

@@ -8,13 +8,16 @@
 //!   │ life   │ from shard  │ to shard │ shard count │ zero │ largest frame │ moves │ recoveries │ crc │
 //! ```
 //!
-//! `sender` and `receiver` are *incarnations*, the ids of data directories. `life` is the boot id of the sender's
-//! process. So both sides know to which data directory and process they are connected, and a message for an earlier
-//! process never reaches a later one.
+//! `sender` and `receiver` are *incarnations*, the ids of data directories. `life` is a random number that identifies
+//! this run of the sender's process, and changes with each restart. So both sides know to which data directory and
+//! process they are connected.
 //!
-//! A cluster id or sender of zero means *unknown*, and a receiver of zero means *any*. The response to a hello has the
-//! same layout. If it contains a refusal code, the connection is then closed. The checksum covers the 92 bytes before
-//! it.
+//! A cluster id or sender of zero means *unknown*, and a receiver of zero means *any*. The checksum covers the 92 bytes
+//! before it.
+//!
+//! The response to a hello has the same layout. If it contains a refusal code, the connection is then closed. `AnyCode`
+//! has all codes that this version knows, and `Code` is a subset of them. Code numbers come in blocks of 100, and each
+//! block has one *fallback code* in `Code`. The fallback stands in for any number of its block that `Code` lacks.
 //!
 //! The receiver must check the identities itself. [`Hello::common_version`] only compares the versions.
 
@@ -36,8 +39,10 @@ pub const MAGIC: [u8; 8] = *b"MARGAY\0\x01";
 /// The oldest protocol version that this binary supports.
 pub const PROTOCOL_MIN: u16 = 1;
 
-/// The newest protocol version that this binary supports. A node that offers a protocol version also offers the cluster
-/// version with the same number: see `margay_types::Rules`.
+/// The newest protocol version that this binary supports.
+///
+/// The cluster version (`margay_types::Rules`) is the feature level that the nodes have agreed on. It uses the same
+/// numbers, so this is also the newest cluster version that this binary supports.
 pub const PROTOCOL_MAX: u16 = Rules::NEWEST.number();
 
 const WHAT: &str = "hello";
@@ -84,13 +89,15 @@ pub struct Hello {
     pub kind: HelloKind,
     /// In a response, the reason why the connection is refused. `None` if it is accepted.
     pub refusal: Option<Code>,
-    /// The sender's cluster. It is zero if the sender does not know it, or is a node that has not joined a cluster.
+    /// The sender's cluster. It is zero if the sender does not know it, or is a node that has not joined a cluster. A
+    /// node also sends zero when it refuses a connection without revealing its identity.
     pub cluster: ClusterId,
     /// The id of the sender's data directory. It is zero for clients and operators.
     pub sender: Incarnation,
     /// The id of the data directory that the receiver must have, or zero to accept any node.
     pub receiver: Incarnation,
-    /// The boot id of the process that sends this hello.
+    /// A random number that identifies this run of the sender's process, and changes with each restart. It is not a
+    /// duration. It is zero for clients and operators.
     pub life: ProcessLife,
     /// The shard that sends this hello.
     pub from_shard: ShardId,
@@ -180,7 +187,8 @@ impl Hello {
         self.encode_with(self.refusal.map(Code::any))
     }
 
-    /// Encodes this hello with `refusal` instead of `self.refusal`. This allows the codes that exist only in `AnyCode`.
+    /// Encodes this hello with `refusal` instead of `self.refusal`, whose type `Code` has only a subset of the codes.
+    /// The `Counts` are encoded as zeros.
     #[must_use]
     pub fn encode_with(&self, refusal: Option<AnyCode>) -> [u8; HELLO_BYTES] {
         self.encode_counted(refusal, Counts::default())
@@ -213,11 +221,12 @@ impl Hello {
         zerocopy::transmute!(layout)
     }
 
-    /// Decodes a hello. A refusal code that is not in `Code` is decoded as the fallback code for its range of numbers.
+    /// Decodes a hello. Refusal codes come in blocks of 100 numbers. A number that `Code` lacks is decoded as the
+    /// fallback code of its block, which the module `code` lists.
     ///
     /// # Errors
     /// Fails if the bytes have a different format or are damaged, if the kind is unknown, or if the refusal code is
-    /// outside all ranges.
+    /// outside all blocks.
     pub fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Self, WireError> {
         let layout: &Layout = layout::exactly(WHAT, bytes)?;
         let (stored, computed) = (layout.crc.get(), layout.checksum());
@@ -268,14 +277,15 @@ impl Hello {
     /// Returns the exact refusal code in an encoded hello that [`Self::decode`] accepts. Returns `None` if there is no
     /// refusal, or if this version does not know its code.
     ///
-    /// Use this for codes that exist only in `AnyCode`, because `decode` maps them to the nearest `Code`.
+    /// In contrast, `decode` replaces a code that `Code` lacks with a fallback code.
     #[must_use]
     pub fn exact_refusal(bytes: &[u8; HELLO_BYTES]) -> Option<AnyCode> {
         let layout: &Layout = zerocopy::transmute_ref!(bytes);
         AnyCode::from_number(layout.refusal.get()).filter(|code| *code != AnyCode::Done)
     }
 
-    /// Returns the sender's counters in an encoded hello that [`Self::decode`] accepts.
+    /// Returns the counters in an encoded hello that [`Self::decode`] accepts. They are the sender's, except in a
+    /// refusal, which either echoes those of the refused hello or has zeros.
     #[must_use]
     pub fn counts(bytes: &[u8; HELLO_BYTES]) -> Counts {
         let layout: &Layout = zerocopy::transmute_ref!(bytes);
@@ -289,13 +299,14 @@ impl Hello {
         (newest >= self.protocol_min.max(PROTOCOL_MIN)).then_some(newest)
     }
 
-    /// Returns whether the two sides exchange their node tables (their lists of the cluster's nodes) before the
-    /// connection is closed with `refusal`. See [`crate::peer::NodeWord`].
+    /// Returns whether the two sides should now exchange their node tables (their lists of the cluster's nodes), before
+    /// the connection is closed with `refusal`. The name does not mean that they know each other already. See
+    /// [`crate::peer::NodeWord`].
     ///
-    /// They do so if all of these hold:
+    /// The result is `true` if all of these hold:
     ///
     /// * The refusal is `UnknownPeer` or `OtherNode`, so one side may have an outdated table.
-    /// * The sender is the first shard of a node in the cluster `own`.
+    /// * The sender of this hello is the first shard of a node in `own`, the caller's cluster.
     /// * The sender supports node tables.
     #[must_use]
     pub fn is_introduced(&self, own: ClusterId, refusal: Code) -> bool {
@@ -390,7 +401,7 @@ mod tests {
         assert_eq!(of(newer, newer).common_version(), None);
     }
 
-    /// What a later version changes is unknown, its checksum too; that it is one of ours is not.
+    /// A later format may use another checksum, but its magic still identifies it as a Margay hello.
     #[test]
     fn another_version_of_the_hello_is_told_from_what_is_not_ours() {
         let mut bytes = hello().encode();

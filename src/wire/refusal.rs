@@ -1,7 +1,8 @@
 //! Defines refusals. A *refusal* is an error response: a result code, with details such as the leader or a retry delay.
 //!
-//! The code is in the head of the response. The details have 0 or 8 bytes, and take the place of the output. If the
-//! refusal names a leader, the term in the head is the term of that hint.
+//! A response consists of a fixed head and the request's output. A refusal puts its code into the head, and its details
+//! (0 or 8 bytes) in the place of the output. `NotLeader` and `LeadershipLost` carry a *leader hint*: the leader, if
+//! the node knows it, and a term. That term is stored in the head.
 
 use crate::code::Code;
 use crate::error::WireError;
@@ -395,6 +396,7 @@ impl Refusal {
     }
 }
 
+/// Decodes a `LeaderDetail`.
 fn leader(detail: &[u8]) -> Result<Option<NodeId>, WireError> {
     let detail: &LeaderDetail = layout::exactly("leader hint", detail)?;
     layout::zeros("leader hint", &detail.zero)?;
@@ -402,6 +404,7 @@ fn leader(detail: &[u8]) -> Result<Option<NodeId>, WireError> {
     Ok((leader != 0).then(|| NodeId::new(leader)))
 }
 
+/// Decodes a `NumberDetail`.
 fn number(detail: &[u8]) -> Result<u32, WireError> {
     let detail: &NumberDetail = layout::exactly("refusal detail", detail)?;
     layout::zeros("refusal detail", detail.zero.as_bytes())?;

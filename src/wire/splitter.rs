@@ -109,6 +109,7 @@ impl<K: TryFrom<u16>> ValidHeader<K> {
         })
     }
 
+    /// Verifies the checksum of `body`, if the header has one, and builds the frame.
     #[inline(always)]
     fn frame(self, body: &[u8]) -> Result<Frame<'_, K>, FrameFault> {
         if let Some(stored) = self.body_crc {
@@ -135,7 +136,7 @@ impl<K: core::fmt::Debug> core::fmt::Debug for ValidHeader<K> {
 /// Splits the bytes that a connection receives into frames. It buffers an incomplete frame until the rest arrives.
 #[derive(Debug)]
 pub struct Splitter {
-    /// The bytes that have arrived of an incomplete frame.
+    /// The received part of an incomplete frame.
     partial: Vec<u8>,
     /// The reassembled frame that the last piece completed. The iterator `Frames` borrows it.
     completed: Vec<u8>,
@@ -169,8 +170,8 @@ impl Splitter {
     }
 
     /// Makes the splitter reserve memory for a whole frame as soon as it knows the length, which saves copies. Call
-    /// this only if the sender is a node: on a client's link to a server, or between two nodes. An untrusted sender
-    /// could claim memory with a header alone.
+    /// this only if the bytes come from a node, and not from a client. An untrusted sender could otherwise claim memory
+    /// with a header alone.
     pub const fn trust(&mut self) {
         self.is_trusted = true;
     }

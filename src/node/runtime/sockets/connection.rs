@@ -122,6 +122,7 @@ pub(crate) struct Connection {
     pub(crate) accepts_introduction: bool,
     /// Whether the other side's hello shows that it supports frames with checksums.
     pub(crate) supports_checksums: bool,
+    /// The TLS state, or `None` if the connection is unencrypted.
     pub(crate) tls: Option<Box<TlsConnection>>,
     /// A guard that counts this connection in the node's statistics of unencrypted connections. It is set when the
     /// connection is established without TLS although the node has TLS.

@@ -45,6 +45,8 @@ impl Network {
         both.is_some_and(|(certificate, wanted)| !certificate.is_for(&wanted.address))
     }
 
+    /// Returns the authenticated identity that the connection's certificate stands for, or `None` without a
+    /// certificate.
     pub(crate) fn principal(&self, key: Key) -> Option<Principal> {
         Some(self.security()?.principal(self.certificate(key)?))
     }

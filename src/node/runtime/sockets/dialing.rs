@@ -63,6 +63,7 @@ impl Network {
         }
     }
 
+    /// Resolves the peer's address, in the background if it is a host name. The result is queued in `resolved`.
     fn look_up(&self, io: &Rc<ColdIo>, wanted: PeerAddress) {
         if let Ok(address) = wanted.address.parse() {
             self.resolved.borrow_mut().push_back((wanted, Ok(address)));
@@ -148,7 +149,8 @@ impl Network {
     }
 
     /// Logs `text` about an unreachable peer, unless it was already logged during this outage. The rate limit and
-    /// `LOGGED_REASONS_MAX` also apply, and nothing is logged for a probe.
+    /// `LOGGED_REASONS_MAX` also apply. Nothing is logged for a probe (a connection that checks which process answers
+    /// at an address).
     fn log_once(&mut self, notice: NoticeKind, peer: PeerId, text: String, now_ns: u64) {
         if self.links.is_new_reason(peer, &text) && self.notices.log(notice, now_ns, &text) {
             self.links.on_reason_logged(peer, text);
@@ -169,9 +171,9 @@ impl Network {
         ) {
             (Ok(()), Some(wanted)) => {
                 let mut hello = hello_validation::dialing_hello(&context.core.identity(), wanted);
-                // This connection goes to a node that a forced recovery has excluded from the cluster. Its purpose is
-                // to send that node the cluster's list of members (the table of nodes), which only its first shard
-                // accepts.
+                // This connection goes to a node that an operator has excluded from the cluster in a forced recovery.
+                // Its purpose is to send that node the table of nodes (the cluster's list of members). Only that node's
+                // first shard accepts the table.
                 if self.probes.should_send_table(wanted) {
                     hello.to_shard = ShardId::FIRST;
                 }

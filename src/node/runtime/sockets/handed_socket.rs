@@ -1,6 +1,7 @@
 //! The data that accompanies a socket when one shard hands it over to another shard of the same node.
 //!
-//! That happens when the connection's first message, the *hello*, asks for another shard than the one that accepted it.
+//! The first message of a connection, the *hello*, may ask for a certain shard. The socket is handed over if a
+//! different shard has accepted it.
 
 use super::tls::TlsConnection;
 use crate::runtime::limits::HANDOVER_BYTES_MAX;

@@ -1,14 +1,16 @@
 //! Handles the exchange of hellos, after which a connection belongs to a client or a peer, or is refused.
 //!
 //! * The *hello* is the first message that each side sends. It names the sender's cluster, data directory
-//!   (`incarnation`), process (boot id, in the field `life`) and protocol versions. The answering hello may carry a
-//!   refusal code.
+//!   (`incarnation`), run of the process (`life`, also called `boot_id`) and protocol versions. The answering hello may
+//!   carry a refusal code.
 //! * A *peer* is a shard of another node.
-//! * A *probe* is a connection that only checks which process answers at an address.
+//! * The *table of nodes* is the cluster's list of members and addresses.
+//! * A *probe* is a connection that checks which process answers at an address. A probe of a node that was excluded
+//!   from the cluster may also send that node the table of nodes, which makes it exit.
 //!
-//! Two nodes of the same cluster may refuse each other because one has an outdated *table of nodes*, the cluster's list
-//! of members and addresses. They may then exchange their tables before the connection closes, which is called an
-//! *introduction*. `Hello::is_introduced` decides whether they do.
+//! Two nodes of the same cluster may refuse each other because one has an outdated table. They may then exchange their
+//! tables before the connection closes, which is called an *introduction*. `Hello::is_introduced` means "an
+//! introduction is due now", and not that one has taken place.
 
 use super::connection::Phase;
 use super::hello_validation::{self, RemoteKind};
@@ -100,6 +102,8 @@ impl Network {
                     false => self.close(key, context),
                 }
             }
+            // The refusal echoes the `counts` of this node's hello. If this node has moved to a new address since it
+            // sent that hello, the refusal is outdated.
             Some(AnyCode::MovedAway)
                 if counts.moves < context.core.node_locations().counts.moves =>
             {
@@ -115,7 +119,8 @@ impl Network {
             }
             Some(code @ AnyCode::TwinConnected) => {
                 // After this node restarts, the peer may still be connected to the previous process. That connection
-                // soon falls silent, so the refusal is logged only if it persists.
+                // soon falls silent, so the refusal is logged only if it persists. `on_refused` records the refusal,
+                // and returns whether it has persisted.
                 if self.links.on_refused(peer, context.now_ns) {
                     let by = self.remote_label(key);
                     self.notices.log_per_host(
@@ -171,7 +176,8 @@ impl Network {
             Ok(RemoteKind::Peer(peer, _)) if self.has_certificate_of_other_host(key, peer) => {
                 self.log_credentials_refusal(key, AnyCode::WrongHost, context.now_ns);
                 let answer = answer.encode_with(Some(AnyCode::WrongHost));
-                // The other node may have moved to a new address, which its table of nodes would show.
+                // This node's address for the other node may be outdated. So exchange tables, as after the refusal
+                // `OtherNode`.
                 self.refuse_hello(
                     key,
                     &answer,
@@ -225,8 +231,8 @@ impl Network {
         let me = context.core.identity();
         let reason = hello_validation::describe_refusal(code, hello, &me);
         let from = self.remote_label(key);
-        // This node has not joined a cluster yet. The other nodes will either send it their cluster's data next, or log
-        // the mismatch on their side.
+        // A node without a cluster is expected to refuse peers. They will either add it to their cluster, or log the
+        // refusal themselves.
         let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
         // A shard that has just started has yet to learn its peers from the node's first shard.
         let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
@@ -255,6 +261,7 @@ impl Network {
         self.send_and_close(key, &answer.encode());
     }
 
+    /// Records whether the other side supports frames with checksums.
     fn note_checksums(&mut self, key: Key, hello: &Hello) {
         if let Some(connection) = self.connections.find_mut(key) {
             connection.supports_checksums = Checksums::are_known_by(hello);
@@ -288,7 +295,8 @@ impl Network {
         }
     }
 
-    /// Sends the refusal `answer`, followed by an introduction if `is_introduced` is set, and closes the connection.
+    /// Sends the refusal `answer`, and closes the connection. If `is_introduced` is set, also exchanges the tables of
+    /// nodes before the close.
     fn refuse_hello<C: Core>(
         &mut self,
         key: Key,
@@ -342,6 +350,8 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         let me = context.core.identity();
+        // This node may have dialed without TLS because it guessed that the peer is too old for TLS. If the peer's
+        // version disproves that guess, the connection is closed, so that the next attempt uses TLS.
         let is_wrong_fallback = self.take_wrong_fallback_guess(key, peer, hello.protocol_max);
         let Some(wanted) = self.links.address_of(peer) else {
             self.close(key, context);
@@ -357,6 +367,7 @@ impl Network {
                 let reason = hello_validation::describe_refusal(code, hello, &me);
                 let text = format!("{}: {reason}", wanted.address);
                 let may_be_starting = hello.cluster.is_zero() || code == Code::UnknownPeer;
+                // A peer that may still be starting is logged only if `on_refused` reports that its refusals persist.
                 if !may_be_starting || self.links.on_refused(peer, context.now_ns) {
                     self.notices.log_unless_repeated(
                         NoticeKind::HelloRefused,

@@ -45,7 +45,8 @@ fn oldest_protocol_for(me: &Identity, kind: HelloKind) -> u16 {
     }
 }
 
-/// Extracts a peer's boot id and its newest supported cluster version from its hello.
+/// Extracts a peer's boot id (which identifies the run of its process) and its newest supported cluster version from
+/// its hello.
 fn peer_hello(hello: &Hello) -> PeerHello {
     PeerHello {
         boot_id: hello.life,
@@ -62,7 +63,7 @@ pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
     }
 }
 
-/// Returns whether a hello is a probe, which only checks which process answers at this address.
+/// Returns whether a hello belongs to a *probe*, a short connection that checks which process answers at this address.
 ///
 /// A probe comes from this node, from a copy of its data directory, or from another node of the cluster. For example,
 /// another node probes when two processes connect to it under this node's identity.
@@ -78,7 +79,8 @@ pub(crate) fn handover_target(hello: &Hello, me: &Identity) -> Option<ShardId> {
     is_other.then_some(hello.to_shard)
 }
 
-/// Validates the hello of an accepted connection. Returns who the other side is, or the code with which to refuse it.
+/// Validates the hello of an accepted connection. `wanted` lists the peers that this shard expects. Returns who the
+/// other side is, or the code with which to refuse it.
 pub(crate) fn validate_inbound(
     hello: &Hello,
     me: &Identity,
@@ -168,6 +170,7 @@ fn describe_incarnation_mismatch(code: Code, hello: &Hello, me: &Identity) -> St
     }
 }
 
+/// Formats a cluster id for a log line.
 fn cluster(id: ClusterId) -> String {
     if id.is_zero() {
         "none".to_owned()
@@ -184,6 +187,7 @@ pub(crate) fn version_refusal(me: &Identity) -> Hello {
     }
 }
 
+/// Checks the protocol versions, the receiver and the frame size, for both accepted and dialed connections.
 fn validate_common(hello: &Hello, me: &Identity) -> Result<(), Code> {
     let is_too_old = hello.protocol_max < oldest_protocol_for(me, hello.kind);
     if hello.common_version().is_none() || is_too_old {

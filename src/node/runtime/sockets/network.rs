@@ -176,6 +176,7 @@ impl Network {
         completion: Completion,
         context: &mut CoreContext<'_, C>,
     ) {
+        // One receive operation can complete many times. Only its last completion gives the operation back.
         let armed = completion.operation.is_none();
         if let OperationOutput::Received(buffer) = completion.output {
             self.on_bytes(key, ring.received(&buffer), context);
@@ -197,8 +198,8 @@ impl Network {
         if matches!(connection.phase, Phase::HandingOver(_)) {
             // The receive was cancelled or has ended by itself. The target shard starts its own.
             drop(completion.operation);
-            // A socket cannot move while a send is in flight. That can be the end of the TLS handshake, if the other
-            // side sent its hello early.
+            // A socket cannot move while a send is in flight, so the connection is closed in that case. The send can be
+            // the last part of the TLS handshake, if the other side sent its hello early.
             if matches!(completion.result, Ok(0)) || connection.is_sending {
                 self.close(key, context);
             } else {
@@ -364,6 +365,7 @@ impl Network {
             .push_back((now_ns + self.limits.handshake_timeout_ns, key));
     }
 
+    /// Starts a receive operation on the connection.
     pub(crate) fn arm_receive(&mut self, ring: &mut Ring, key: Key) {
         let connection = self
             .connections

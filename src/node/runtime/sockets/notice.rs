@@ -27,9 +27,9 @@ pub(crate) enum NoticeKind {
     HelloRefused,
     /// One side has refused the other's TLS, or its lack of TLS.
     TlsRefused,
-    /// No hello came in time.
+    /// No hello came in time, or the connection could not be handed over to its shard in time.
     SlowHello,
-    /// A frame is damaged, invalid or too long.
+    /// A frame is damaged, invalid or too long, or a hello is damaged.
     BrokenFrames,
     /// The kernel of a client still sends acknowledgements, but the client does not read its data.
     ClientDoesNotRead,

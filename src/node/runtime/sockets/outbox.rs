@@ -75,6 +75,8 @@ pub(crate) enum QueueAction {
 }
 
 impl Queue {
+    /// Copies `bytes` to the end of the queue. `spares_bytes` is the total capacity of all queues' spare buffers, which
+    /// shrinks if this queue's spare buffer is put to use.
     fn append(&mut self, bytes: &[u8], spares_bytes: &mut usize) {
         if !matches!(self.parts.last(), Some(SendPart::Bytes(_))) {
             *spares_bytes -= self.spare.capacity();
@@ -120,6 +122,7 @@ impl Queue {
         }
     }
 
+    /// Takes the parts for the next send, and adds checksums to their frames if those are enabled.
     fn take_parts(&mut self) -> Vec<SendPart> {
         let count = self.parts.len().min(SEND_PARTS_MAX);
         let remainder = self.parts.split_off(count);

@@ -27,7 +27,8 @@
 //! The back-off has jitter, so that nodes that lost their connections at the same time do not all retry at the same
 //! time.
 //!
-//! The list of links also contains *probes*, which only check which process answers at an address (see `probes`).
+//! The list of links also contains *probes*, short connections that check which process answers at an address (see
+//! `probes`).
 
 use super::probes::is_probe;
 use crate::runtime::clock::nanoseconds;
@@ -175,7 +176,8 @@ impl PeerLinks {
         self.take_due_of(None, now_ns)
     }
 
-    /// Returns the links to dial now, and marks their attempts as begun. Without `me`, only probes are due.
+    /// Returns the links to dial now, and marks their attempts as begun. `me` is this node's id. If it is `None`, only
+    /// probes are returned.
     fn take_due_of(&mut self, me: Option<NodeId>, now_ns: u64) -> Vec<DueDial> {
         let due = self.links.values_mut().filter(|link| {
             let State::Waiting { until_ns } = link.state else {

@@ -1,15 +1,15 @@
-//! Decides which addresses a shard probes. A *probe* is a connection that only finds out which process answers at an
+//! Decides which addresses a shard probes. A *probe* is a short connection that finds out which process answers at an
 //! address.
 //!
 //! Probes keep processes out of the cluster that must not take part, such as one that runs on a copy of a node's data
-//! directory. The real node is the process that answers at the node's address in the *table of nodes*, the cluster's
-//! list of members and addresses. Three kinds of address are probed:
+//! directory. The *table of nodes* is the cluster's list of members and addresses. The real node is the process that
+//! answers at the node's address in that table. Three kinds of address are probed:
 //!
 //! * **This node's own address.** If this process answers, the address is not probed again. If another process answers
-//!   as this node, this process exits. Otherwise the node's first shard repeats the probe later, because the port may
-//!   be forwarded.
-//! * **A given-up node**, which a forced recovery has excluded from the cluster. If that node answers, it is normally
-//!   sent the table of nodes, which makes it exit.
+//!   as this node, this process exits. In any other case, the node's first shard repeats the probe later, because the
+//!   port may be forwarded.
+//! * **A given-up node**, which an operator has excluded from the cluster in a forced recovery (continuing without a
+//!   quorum). If that node answers, the probe normally sends it the table of nodes, which makes it exit.
 //! * **A contested node**, in whose name two processes connect. The shard keeps the process that answers at the node's
 //!   address, and refuses the other.
 //!
@@ -64,7 +64,8 @@ impl Probes {
         self.next_refresh_ns = u64::MAX;
     }
 
-    /// Returns whether real peers may be dialed, which is the case unless they wait for the first probe.
+    /// Returns whether real peers may be dialed. Returns `false` while the shard waits for the first probe of its own
+    /// address.
     pub(super) fn can_dial_peers(&self, now_ns: u64) -> bool {
         self.peers_wait_until_ns.is_none_or(|it| it <= now_ns)
     }
@@ -85,8 +86,8 @@ impl Probes {
     /// Returns whether `probed` is a given-up node that should be sent the table of nodes.
     ///
     /// Returns `false` if this node was ever moved to another address. This node could then be a copy on which an
-    /// operator has rehearsed a forced recovery. The real nodes would mistake it for their peer, and its table would
-    /// make them exit. So it only checks which process answers.
+    /// operator has rehearsed a forced recovery. Its table would make the real nodes exit, because they would mistake
+    /// the copy for their peer.
     pub(super) fn should_send_table(&self, probed: &PeerAddress) -> bool {
         self.locations.given_up.contains(probed) && !self.locations.is_moved
     }

@@ -1,7 +1,8 @@
 //! Keeps the list of addresses to dial up to date, and handles the answers to probes.
 //!
-//! A *probe* is a connection that only finds out which process answers at an address. `probes` explains which addresses
-//! are probed, and why.
+//! A *probe* is a short connection that finds out which process answers at an address. If that process is a node that
+//! was excluded from the cluster, the probe may also send it the cluster's list of members, which makes it exit.
+//! `probes` explains which addresses are probed, and why.
 
 use super::network::{CoreContext, Network};
 use crate::runtime::core_trait::Core;
@@ -10,9 +11,9 @@ use margay_engine::shard::PeerAddress;
 use margay_wire::Hello;
 
 impl Network {
-    /// Updates the links to match the peers (shards of other nodes) and probes that the shard currently wants. Closes
-    /// the connections that are no longer wanted. Also closes the connection to a peer if another process has turned
-    /// out to be the real node.
+    /// Updates `links` to match the peers (shards of other nodes) and probes that the shard currently wants. Closes the
+    /// connections that are no longer wanted. Also closes the connection to a peer whose node has moved to a new
+    /// address since, or at whose address another process answers.
     pub(super) fn refresh_links<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         let locations = context.core.node_locations();
         let moved_away = locations
@@ -39,6 +40,7 @@ impl Network {
         let me = context.core.identity();
         let is_own = probed.incarnation == me.incarnation;
         let is_expected = hello.sender == probed.incarnation && hello.cluster == me.cluster;
+        // `settle` means that the address needs no more probes.
         match (is_own, is_expected) {
             (true, true) if hello.life != me.boot_id => {
                 let (node, address) = (me.node, &probed.address);

@@ -22,6 +22,7 @@ use std::fmt::Display;
 use std::io;
 
 impl Network {
+    /// Processes the bytes that a receive operation has delivered, with or without TLS.
     pub(crate) fn on_bytes<C: Core>(
         &mut self,
         key: Key,
@@ -74,6 +75,7 @@ impl Network {
         }
     }
 
+    /// Processes the plaintext that follows the hello, according to the connection's phase.
     pub(crate) fn on_frame_bytes<C: Core>(
         &mut self,
         key: Key,

@@ -40,7 +40,8 @@ const RECORD_OVERHEAD_BYTES: usize = 22;
 const RECORD_BYTES: usize = 16 << 10;
 
 impl TlsConnection {
-    /// Encrypts the parts of a send into one buffer of TLS records. Handshake records are copied unchanged.
+    /// Encrypts the parts of a send, and returns them as one buffer of TLS records. The first `sealed_bytes` bytes are
+    /// handshake records, which are copied unchanged.
     pub(crate) fn seal(&mut self, parts: &[SendPart]) -> Vec<SendPart> {
         let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
         let overhead = (bytes / RECORD_BYTES + parts.len()) * RECORD_OVERHEAD_BYTES;

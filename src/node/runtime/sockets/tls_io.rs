@@ -145,8 +145,8 @@ impl Network {
         self.submit_handshake_step(key, context.now_ns);
     }
 
-    /// Arranges for the next attempt to dial this peer without TLS, and returns whether it did. That requires the mode
-    /// `mixed`, and a dialed TLS connection on which the peer has sent no handshake bytes.
+    /// Arranges that the next attempt to dial this connection's peer uses no TLS. Returns whether it did so. That
+    /// requires the mode `mixed`, and a dialed TLS connection on which the peer has sent no handshake bytes.
     ///
     /// `has_declined_tls` is `true` if the peer answered with an unencrypted hello. It is `false` if the connection
     /// just ended, which is how a node of an older version reacts to TLS.

@@ -53,8 +53,11 @@ impl ServingPeriod {
         })
     }
 
-    /// Returns whether the door must send `Attend`. It must if a lease is about to expire. It also must if a newly
-    /// started door has made the store record an outage, although this door was serving.
+    /// Returns whether the door must send `Attend`, which it must in two cases:
+    ///
+    /// * A lease is about to expire. `due_ns` is the log time by which the store wants the next `Attend`.
+    /// * The store's `stored_since_ns` is later than the start of this period. A newly started door has then made the
+    ///   store record an outage, although this door was serving.
     fn must_attend(&self, stored_since_ns: u64, due_ns: Option<u64>) -> bool {
         let soon_ns = self.logged_ns + (self.answered_ns - self.sent_ns) + LEAD_TIME_NS;
         stored_since_ns > self.since_ns || due_ns.is_some_and(|it| it <= soon_ns)
@@ -72,6 +75,8 @@ pub(super) async fn attend(store: &Store) {
     }
 }
 
+/// Polls the store once, and sends `Attend` if necessary. Returns the updated period, or `None` if the store's version
+/// does not support `Attend`.
 async fn attend_once(
     store: &Store,
     before: Option<ServingPeriod>,

@@ -1,5 +1,7 @@
-//! Implements etcd's `Auth` service, which logs users in and manages users and roles. The accounts live in the store
-//! (the `kv` keyspace), whose state machine also checks the rights. The proxy hashes passwords and generates tokens.
+//! Implements etcd's `Auth` service, which logs users in and manages users and roles.
+//!
+//! The accounts live in the store (the `kv` keyspace), whose state machine also checks the rights. The door (this
+//! etcd-compatible proxy) hashes passwords and generates tokens.
 
 use super::failure::{
     Code, Failure, NO_AUTHENTICATION, NO_PERMISSION, NO_ROLE, NO_USER, NOT_FINALIZED, Result,
@@ -61,7 +63,8 @@ pub(super) async fn authenticate(
         }
     })?;
     let (store, sessions) = (access.store, access.store.sessions());
-    // No user has an overlong or an empty name, so an overlong name can be replaced by the empty one.
+    // An overlong name matches no user. Send the empty name instead, which matches none either, so that the query stays
+    // small and the login fails as usual.
     let name = Some(request.name.as_str())
         .filter(|it| it.len() <= NAME_BYTES_MAX)
         .unwrap_or_default();
@@ -86,6 +89,7 @@ pub(super) async fn authenticate(
     })
 }
 
+/// Reports whether authentication is enabled, which the store calls `has_users`.
 pub(super) async fn status(
     access: StoreAccess<'_>,
     _: Empty,
@@ -99,6 +103,7 @@ pub(super) async fn status(
     })
 }
 
+/// Applies a change of users or roles on behalf of the caller.
 pub(super) async fn manage(access: StoreAccess<'_>, change: Manage<'_>) -> Result<HeaderResponse> {
     access.require_version_3().await?;
     let revision = access
@@ -144,6 +149,8 @@ pub(super) async fn set_password(
     manage(access, Manage::SetPassword(&request.name, &hash)).await
 }
 
+/// Grants a permission to a role. Fails with `NO_PERMISSION` ("permission not given") if the request contains no valid
+/// permission.
 pub(super) async fn grant_permission(
     access: StoreAccess<'_>,
     request: GrantPermissionRequest,
@@ -162,7 +169,8 @@ pub(super) async fn enable(
     _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let enabled = manage(access, Manage::Enable).await?;
-    // A proxy that predates users cannot decode the store's refusals, so it cannot log this warning itself.
+    // Doors of older versions cannot decode the store's authentication errors, and only report timeouts. Warn here,
+    // because those doors cannot.
     tracing::warn!(
         "users are enabled; a door that is too old for them answers only `request timed out` until it is upgraded"
     );
@@ -229,7 +237,8 @@ pub(super) async fn revoke_permission(
     .await
 }
 
-/// Returns the header for a response about accounts, and whether the store's version supports accounts.
+/// Returns the header for a response about accounts, and whether the store's version supports accounts. The store
+/// reports that support as `takes_callers`.
 async fn header_and_account_support(
     access: StoreAccess<'_>,
 ) -> Result<(Option<ResponseHeader>, bool)> {
@@ -240,6 +249,7 @@ async fn header_and_account_support(
     ))
 }
 
+/// Runs one query for the names of users or roles.
 pub(super) async fn names(
     access: StoreAccess<'_>,
     source: ReadSource<'_>,
@@ -281,6 +291,7 @@ pub(super) async fn permissions(
         .collect())
 }
 
+/// Lists all users. `may_have` is whether the store's version supports accounts.
 pub(super) async fn users(
     access: StoreAccess<'_>,
     _: Empty,
@@ -301,6 +312,7 @@ pub(super) async fn users(
     Ok(UsersResponse { header, users })
 }
 
+/// Lists all roles. `may_have` is whether the store's version supports accounts.
 pub(super) async fn roles(
     access: StoreAccess<'_>,
     _: Empty,
@@ -321,6 +333,7 @@ pub(super) async fn roles(
     Ok(RolesResponse { header, roles })
 }
 
+/// Returns the roles of a user.
 pub(super) async fn user(
     access: StoreAccess<'_>,
     request: Name,
@@ -340,6 +353,7 @@ pub(super) async fn user(
     })
 }
 
+/// Returns the permissions of a role. The role `root` is reported as allowed to read and write all keys.
 pub(super) async fn role(
     access: StoreAccess<'_>,
     request: RoleName,

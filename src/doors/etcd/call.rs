@@ -52,6 +52,7 @@ pub(super) struct Call {
     door_state: Arc<DoorState>,
     /// A copy of the connection's state. If the call carries a token, the token replaces the credential in this copy.
     connection: Connection,
+    /// Whether the call uses gRPC or JSON.
     dialect: Encoding,
     reader: RequestReader,
     /// Whether the client asked to fail, instead of waiting, while the keyspace has no leader.
@@ -141,6 +142,7 @@ impl Call {
         Ok(protocol::answer(dialect, answer?, reservation))
     }
 
+    /// Runs a `Txn` call. Whether the caller needs the role `write` depends on the operations in the request.
     pub(super) fn txn(self, method: Method) -> impl Future<Output = Result<Response<Body>>> {
         let principal = self.connection.principal.clone();
         self.unary(
@@ -160,6 +162,7 @@ impl Call {
         )
     }
 
+    /// Runs a `MemberList` call.
     pub(super) async fn members(self, method: Method) -> Result<Response<Body>> {
         let own_address = self.connection.own_address;
         let serve = async move |access: StoreAccess<'_>, _: Empty, _: &mut Reservation| {
@@ -169,6 +172,7 @@ impl Call {
         self.unary(method, serve).await
     }
 
+    /// Runs an `Authenticate` call. The logins of one connection run one at a time.
     pub(super) async fn log_in(self, method: Method) -> Result<Response<Body>> {
         let login = Arc::clone(&self.connection.login);
         let serve =
@@ -238,6 +242,7 @@ impl Call {
         answer.await.unwrap_or(Err(GONE))
     }
 
+    /// Runs a call whose response is a stream.
     pub(super) fn stream(self, method: Method, kind: StreamKind) -> ResponseFuture {
         Box::pin(async move {
             let door_state = Arc::clone(&self.door_state);
@@ -246,6 +251,7 @@ impl Call {
         })
     }
 
+    /// Admits a streaming call, spawns the task that produces its messages, and returns the response that carries them.
     async fn open(mut self, method: Method, kind: StreamKind) -> Result<Response<Body>> {
         match kind {
             _ if self.dialect == Encoding::Json => {}
@@ -405,6 +411,8 @@ impl Call {
         Ok(user.unwrap_or_else(|| credential.clone()))
     }
 
+    /// Counts the call as started. Fails if the caller lacks the role for `method`, or requires a leader while there is
+    /// none.
     fn admit(&self, method: Method) -> Result<()> {
         let store = &self.door_state.store;
         self.door_state.metrics.note_started(method);
@@ -421,6 +429,7 @@ impl Call {
         }
     }
 
+    /// Reads and decodes the call's single request.
     async fn request<Q: Message>(&mut self) -> Result<Q> {
         let mut request = pin!(self.reader.read_unary(&self.door_state.worker));
         // Nearly every request arrives together with its headers, and needs no timer.
@@ -443,6 +452,8 @@ async fn await_interruption(door_state: &DoorState) -> Failure {
     }
 }
 
+/// Waits until the client's timeout has passed, and returns the failure to report. Never returns if there is no
+/// timeout.
 async fn deadline(client_timeout: Option<Duration>) -> Failure {
     match client_timeout {
         Some(time) => Box::pin(sleep(time)).await,

@@ -43,7 +43,7 @@ impl ClusterLatency {
         RENEWAL_SILENCE_MIN.max(self.election_timeout)
     }
 
-    /// Returns how long opening a session in the store may take. That is `usual` unless the nodes are far apart.
+    /// Returns how long opening a session in the cluster may take. That is `usual` unless the nodes are far apart.
     pub(super) fn opening_timeout(self, usual: Duration) -> Duration {
         usual.max(self.election_timeout * ELECTION_TIMEOUTS_PER_OPENING)
     }

@@ -23,6 +23,7 @@ pub(super) struct DoorState {
     /// The queue of lease renewals that wait for the next batch.
     pub(super) renewals: mpsc::Sender<Renewal>,
     pub(super) metrics: Metrics,
+    /// The thread that decodes large requests.
     pub(super) worker: BodyWorker,
     /// Limits the number of client connections.
     pub(super) slots: Arc<ConnectionSlots>,
@@ -55,11 +56,13 @@ pub(super) enum Port {
 /// The information that a call has about its connection.
 #[derive(Clone)]
 pub(super) struct Connection {
+    /// The address at which the client has reached the door.
     pub(super) own_address: SocketAddr,
     pub(super) port: Port,
     /// Notifying this closes the connection.
     pub(super) hang_up: Arc<Notify>,
     pub(super) unread: UnreadCounter,
+    /// Lets the streams of this connection slow down its reads.
     pub(super) throttle: Throttle,
     /// Serialises the logins of this connection, so that a flood of them does not delay the logins of other
     /// connections.

@@ -37,6 +37,7 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
+    /// Puts the candidate's key into the queue. If the request names no lease, grants one first.
     pub(super) async fn enter(access: StoreAccess<'_>, request: CampaignRequest) -> Result<Self> {
         let CampaignRequest { name, lease, value } = request;
         let lease = match lease {
@@ -66,7 +67,8 @@ impl Candidate {
         })
     }
 
-    /// Waits until this candidate is the leader. If the wait fails or `has_gone` completes, tries to leave the queue.
+    /// Waits until this candidate is the leader. `has_gone` completes when the client has left. If that happens or the
+    /// wait fails, tries to leave the queue.
     pub(super) async fn campaign(
         self,
         access: StoreAccess<'_>,
@@ -185,6 +187,7 @@ pub(super) async fn unlock(
     Ok(HeaderResponse { header })
 }
 
+/// Replaces the value of the leader's key. Fails if that key was deleted since the campaign.
 pub(super) async fn proclaim(
     access: StoreAccess<'_>,
     request: ProclaimRequest,

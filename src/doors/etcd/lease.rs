@@ -46,8 +46,10 @@ struct RenewedLease {
 /// Handles the renewals of one keep-alive stream, and answers them in order.
 pub(super) struct Renewer<'a> {
     store: &'a Store,
+    /// The queue that all clients share.
     renewals: &'a mpsc::Sender<Renewal>,
     credential: &'a Credential,
+    /// The sending end of `answers`. Each queued renewal carries a clone.
     sender: mpsc::UnboundedSender<RenewalResult>,
     answers: mpsc::UnboundedReceiver<RenewalResult>,
     /// The number of unanswered renewals. Limiting this number bounds the `answers` channel.
@@ -106,6 +108,7 @@ impl<'a> Renewer<'a> {
         Ok(())
     }
 
+    /// Queues the renewal of a lease. Its outcome arrives in `answers`.
     async fn begin(&mut self, id: i64) -> Result<()> {
         let (credential, answers) = (self.credential.clone(), self.sender.clone());
         self.in_flight += 1;
@@ -120,6 +123,7 @@ impl<'a> Renewer<'a> {
         sent.map_err(|_| GONE)
     }
 
+    /// Counts a renewal as answered, and converts its outcome to etcd's response.
     fn response(&mut self, answer: RenewalResult) -> Result<LeaseResponse> {
         self.in_flight -= 1;
         let renewed = answer.map_err(|it| *it)?;
@@ -138,8 +142,8 @@ pub(super) async fn grant(
 ) -> Result<LeaseResponse> {
     let mut grant = Grant::new(u64::try_from(request.ttl).unwrap_or(0));
     grant.id = request.id;
-    // From version 4 of `kv` on, a lease can be granted with a grace period: its expiry is postponed while no etcd
-    // proxy is serving.
+    // From version 4 of the state machine `kv` on, a lease can be granted with a grace period. The lease then gets
+    // extra time after an outage in which no etcd proxy was serving (see the module `attendance`).
     let lease = match access.store.has_version_4().await? {
         true => {
             let sessions = access.store.sessions();
@@ -166,6 +170,7 @@ pub(super) async fn revoke(
     Ok(HeaderResponse { header })
 }
 
+/// Returns the remaining TTL of a lease, or -1 if there is no such lease. On request, also lists the attached keys.
 pub(super) async fn time_to_live(
     access: StoreAccess<'_>,
     request: LeaseTimeToLiveRequest,

@@ -2,8 +2,9 @@
 //! defined by the state machine `kv`.
 //!
 //! The *budget* is the memory that all callers of the door may use together. Each `*_DIVISOR` gives one purpose a
-//! fraction of the budget. A *backlog* is the requests that a client has sent on a stream and that the door has not
-//! processed yet.
+//! fraction of the budget.
+//!
+//! A *backlog* is the requests that a client has sent on a stream and that the door has not processed yet.
 
 use std::time::Duration;
 
@@ -105,8 +106,8 @@ pub(super) const CONTENDED_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection that has no call for this long is closed, unless it uses HTTP/2.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The maximum number of client connections. A small budget or a low file descriptor limit reduces it. Further
-/// connections are closed.
+/// The maximum number of client connections. A small budget or a low file descriptor limit reduces it. At the limit, a
+/// new connection displaces an unused one, or else is closed.
 pub(super) const CONNECTIONS_MAX: usize = 16_384;
 
 /// The maximum number of threads that serve connections. A higher setting is reduced to this.

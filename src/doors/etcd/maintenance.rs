@@ -1,8 +1,9 @@
 //! Implements the calls with which clients inspect and maintain an etcd cluster: status, member list, alarms,
-//! leadership transfer and health checks.
+//! leadership transfer and health checks. They are answered by a door (the etcd proxy), from its store (the `kv`
+//! keyspace).
 //!
-//! The members in the list have the URLs of doors (etcd proxies) and not of Margay's nodes, because some clients
-//! connect to the listed URLs. The *store* is the `kv` keyspace behind the door.
+//! The members in the list have the URLs of doors and not of Margay's nodes, because some clients connect to the listed
+//! URLs.
 
 use super::failure::{Code, Failure, GONE, NO_LEADER, Result};
 use super::members::member_id;
@@ -148,6 +149,7 @@ pub(super) const SERVING: HealthResponse = HealthResponse { status: 1 };
 /// The response of the health service's stream for any service name except the empty name.
 pub(super) const SERVICE_UNKNOWN: HealthResponse = HealthResponse { status: 3 };
 
+/// Answers `Check` of gRPC's standard health service.
 pub(super) async fn check(
     _: StoreAccess<'_>,
     request: HealthRequest,

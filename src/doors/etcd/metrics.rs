@@ -26,6 +26,7 @@ type DurationsByMethod = Family<[(&'static str, &'static str); 1], Histogram, fn
 pub(super) struct Method {
     pub(super) service: &'static str,
     pub(super) name: &'static str,
+    /// The label `grpc_type`, such as `unary` or `server_stream`.
     pub(super) kind: &'static str,
 }
 
@@ -92,12 +93,14 @@ impl Metrics {
         self.started.get_or_create(&method).inc();
     }
 
+    /// Records how long a unary call took.
     pub(super) fn note_request(&self, method: Method, took: Duration) {
         let (name, seconds) = ([("method", method.name)], took.as_secs_f64());
         self.durations.get_or_create(&name).observe(seconds);
         self.handling.get_or_create(&method).observe(seconds);
     }
 
+    /// Counts a call that has ended. `failed` is `None` if it succeeded.
     pub(super) fn note_handled(&self, method: Method, failed: Option<Code>) {
         self.handled
             .get_or_create(&OutcomeLabels(method, failed))

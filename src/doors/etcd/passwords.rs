@@ -26,17 +26,19 @@ const PASSWORD_BYTES_MAX: usize = 72;
 /// The number of characters that follow the salt in a bcrypt hash.
 const DIGEST_BYTES: usize = 31;
 
+/// Computes password hashes. To compute one, a caller takes three permits in this order: one from `waiting`, one from
+/// `bypass` or `queue`, and one from `hashing`.
 pub(super) struct Passwords {
     /// Limits the number of hashes that are computed at once.
     hashing: Arc<Semaphore>,
     /// Limits the number of callers that wait or hash. Further callers are refused.
     waiting: Semaphore,
-    /// The permits for which a caller waits in FIFO order if `bypass` has none left. A caller needs a permit from one
-    /// of the two before it may wait for `hashing`.
+    /// The permits for which a caller waits in FIFO order if `bypass` has none left.
     queue: Semaphore,
     /// The permits that a new caller tries first, without waiting. With only the FIFO `queue`, overload would give
     /// every permit to a caller that is about to time out, and no login would succeed.
     bypass: Semaphore,
+    /// The number of logins with a wrong name or password so far.
     failures: AtomicU64,
 }
 
@@ -109,6 +111,7 @@ impl Passwords {
     }
 }
 
+/// Parses the cost and the salt from the beginning of a bcrypt hash.
 fn read_salted(salted: &[u8]) -> Option<(u32, [u8; 16])> {
     let ["", _, cost, salt] = str::from_utf8(salted).ok()?.split('$').collect::<Vec<_>>()[..]
     else {

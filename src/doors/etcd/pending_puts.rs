@@ -1,4 +1,5 @@
-//! The puts that wait on one thread until `put_batch` sends them as one command.
+//! The etcd `Put` requests that wait on one thread until the module `put_batch` sends them to the cluster as one
+//! command.
 
 use super::credential::Credential;
 use super::failure::Result;

@@ -101,6 +101,7 @@ async fn send(writes: &Session<Kv>, mut puts: Vec<PendingPut>) {
     }
 }
 
+/// Sends the puts as one command, and waits for its outcome. First removes from `puts` those whose callers have left.
 async fn commit(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<Revisions> {
     // The command gets a full timeout of its own, so the puts must not have waited long for the session to open.
     let Ok(Ok(session)) = timeout(PUT_BATCH_GRACE, writes.opened()).await else {

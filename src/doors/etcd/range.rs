@@ -205,6 +205,8 @@ impl<'a> Scan<'a> {
         }
     }
 
+    /// Reads all pages, and returns the response. If the limit has left keys unread, caches their number for the
+    /// client's next request.
     async fn all(mut self, reservation: &mut Reservation) -> Result<RangeResponse> {
         while self.read_page(reservation).await? {}
         if self.count > self.pairs.len() as u64
@@ -255,9 +257,9 @@ impl<'a> Scan<'a> {
         };
         loop {
             let answer = access.ask(source, query, level).await?;
-            // A sequential read may be stale: the reading session may not have seen what the writing session has
-            // written, or what another thread has read. If the page is refused or too old, repeat the read as
-            // linearizable.
+            // A sequential read may be stale. It uses this thread's session for reads, which may not have seen the
+            // writes of the session for writes, or the reads of other threads. If the page is refused or too old,
+            // repeat the read as linearizable.
             let is_fit = |page: Page<'_>| self.at != At::Now || page.revision >= read_before;
             if level == QueryLevel::Linearizable
                 || self.is_leaderless
@@ -369,7 +371,7 @@ impl<'a> Scan<'a> {
         positive(self.request.limit).unwrap_or(u64::MAX)
     }
 
-    /// Returns how many more pairs to request. The store only counts the keys beyond that number.
+    /// Returns how many more pairs to request. The store counts the keys beyond that number, but does not return them.
     fn pairs_wanted(&self) -> u64 {
         if self.request.count_only || self.is_cut {
             0

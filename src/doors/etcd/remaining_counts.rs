@@ -44,6 +44,7 @@ impl RemainingCounts {
         }
     }
 
+    /// Returns the cached number of keys from `start` to `end` at the position `state`.
     pub(super) fn find(&self, state: Position, start: &[u8], end: &[u8]) -> Option<u64> {
         let is_meant =
             |it: &&RemainingCount| it.state == state && it.start == start && it.end == end;

@@ -35,6 +35,7 @@ pub(super) fn respond(
     }
 }
 
+/// Answers a probe or a request for metrics, or starts an etcd call.
 fn begin(
     state: &Arc<DoorState>,
     request: Request<Incoming>,
@@ -150,6 +151,8 @@ fn route(call: Call, path: &str) -> ResponseFuture {
     }
 }
 
+/// Continues `route` for locks, elections, health checks, the member list and maintenance. `name` is `path` without its
+/// prefix.
 fn route_services(call: Call, name: &str, path: &str) -> ResponseFuture {
     match name {
         "Lock/Lock" | "lock/lock" => {

@@ -101,8 +101,8 @@ impl StoreSession {
     }
 }
 
-/// The cluster, the Raft group and the id that `kv` reports. Together they distinguish two stores that have had the
-/// same keyspace name.
+/// The identity of a store: its cluster, its Raft group, and the id that `kv` reports. It distinguishes two stores that
+/// have had the same keyspace name.
 pub(super) type Identity = (ClusterId, GroupId, u64);
 
 /// The sessions of one thread.

@@ -32,6 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The sessions in the store, the door's knowledge about the store, and other state that all calls share.
 pub(super) struct Store {
     pub(super) settings: Settings,
+    /// The memory for large requests and responses.
     pub(super) pool: MemoryPool,
     /// Limits the concurrent queries for the second and later pages of ranges.
     pub(super) scans: Semaphore,
@@ -61,6 +62,7 @@ pub(super) struct Store {
     pub(super) member_id: u64,
     /// The etcd member list. It is `None` unless the door is run by a node.
     pub(super) members: Option<Arc<Members>>,
+    /// Finds out which nodes are full, for `describe_lack_of_space`.
     full_nodes: FullNodes,
 }
 
@@ -118,6 +120,7 @@ impl Store {
         self.sessions.borrow().of_this_thread()
     }
 
+    /// Returns the session for lease renewals, which all threads share.
     pub(super) fn renewals(&self) -> Session<Kv> {
         self.sessions.borrow().renewals.session.clone()
     }
@@ -134,6 +137,7 @@ impl Store {
         }
     }
 
+    /// Builds a response header, and records that a client may have seen `revision`.
     pub(super) fn header(&self, revision: u64) -> Option<ResponseHeader> {
         self.note_seen(revision);
         Some(ResponseHeader {
@@ -182,8 +186,13 @@ impl Store {
         self.members.as_ref()?.health_problem()
     }
 
-    /// Fails if the replica on the door's node is unhealthy, or a replica on a node that etcd's member list omits. This
-    /// is the check behind `etcdctl endpoint health`, which scripts use to decide whether they may stop another node.
+    /// Fails if either of these replicas is unhealthy:
+    ///
+    /// * the replica on the door's node;
+    /// * a replica on a node that etcd's member list omits.
+    ///
+    /// This is the check behind `etcdctl endpoint health`, which scripts use to decide whether they may stop another
+    /// node.
     pub(super) fn require_health(&self) -> Result<()> {
         let trouble = self.members.as_ref().and_then(|it| it.any_health_problem());
         trouble.map_or(Ok(()), |why| {
@@ -205,6 +214,7 @@ impl Store {
         self.rights_changes.load(Relaxed)
     }
 
+    /// Returns whether version 3 of `kv` is known to be in force, so that an operation can name its caller.
     pub(super) fn takes_callers(&self) -> bool {
         self.takes_callers.load(Relaxed)
     }
@@ -229,10 +239,12 @@ impl Store {
         self.has_version_4.load(Relaxed)
     }
 
+    /// Returns whether version 4 of `kv` is in force. Asks the store unless that is already known to be so.
     pub(super) async fn has_version_4(&self) -> Result<bool> {
         Ok(self.has_version_4.load(Relaxed) || Box::pin(self.attendance()).await?.is_some())
     }
 
+    /// Waits until the store counts as having no leader.
     pub(super) async fn leader_lost(&self) {
         let _ = self.situation.subscribe().wait_for(Option::is_none).await;
     }

@@ -2,6 +2,7 @@
 //! caller's rights, so the etcd proxy only adds the caller's identity to each operation.
 //!
 //! Until version 3 of `kv` is in force, a keyspace has no users, and gets the operations without a caller.
+//! `takes_callers` is false until then.
 
 use super::credential::Credential;
 use super::failure::{NOT_FINALIZED, Result};
@@ -49,7 +50,7 @@ impl QueryAnswer<Range<'_>> {
 /// The replica that answers a query.
 #[derive(Clone, Copy)]
 pub(super) enum ReadSource<'a> {
-    /// The leader answers, within this session.
+    /// The query runs within this session. The leader answers, unless the session was opened while there was no leader.
     Session(&'a Session<Kv>),
     /// Any replica answers, even if there is no leader. The response may be stale.
     Replica(&'a Session<Kv>),
@@ -83,6 +84,7 @@ impl<'a> StoreAccess<'a> {
         }
     }
 
+    /// Runs a command on behalf of the caller.
     pub(super) async fn call<C: Command<Kv>>(self, command: C) -> Result<C::Output>
     where
         As<'a, C>: Command<Kv, Output = C::Output>,

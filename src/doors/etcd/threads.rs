@@ -1,6 +1,6 @@
 //! The threads of a door (the etcd proxy). A connection stays on one thread, and each thread has its own cluster
-//! clients, so an ordinary call and its response never move between threads. One additional thread serves the watches,
-//! and the calls that wait for a lock or an election.
+//! clients, so a small read or write is handled on a single thread. One additional thread serves the watches, and the
+//! calls that wait for a lock or an election.
 
 use super::limits::{THREADS_DEFAULT_MAX, THREADS_MAX};
 use crate::listening::new_thread;
@@ -85,10 +85,12 @@ impl Threads {
         ))
     }
 
+    /// Returns the runtimes of all threads, in the order of their indexes. The thread for watches comes last.
     pub(super) fn handles(&self) -> impl Iterator<Item = &Handle> {
         self.all.iter().map(|it| &it.handle).chain([&self.watching])
     }
 
+    /// Returns the runtime of the thread for watches.
     pub(super) const fn watching(&self) -> &Handle {
         &self.watching
     }
@@ -113,6 +115,7 @@ impl Threads {
         self.all[own_number()].calls.inc();
     }
 
+    /// Returns the metric that counts the calls of each thread.
     pub(super) fn calls(&self) -> CallsByThread {
         self.calls.clone()
     }

@@ -132,6 +132,8 @@ fn check_request(store: &Store, operation: Operation<'_>, bytes: usize) -> Resul
     }
 }
 
+/// Validates and runs an operation as one transaction. `bytes` is the size of the request. Returns the builder for the
+/// response.
 async fn run<'a>(
     access: StoreAccess<'a>,
     operation: Operation<'_>,
@@ -334,6 +336,7 @@ impl ResponseBuilder<'_> {
         })
     }
 
+    /// Returns the keys and values of a range as they were before the transaction's next change.
     async fn previous(&mut self, key: &Bytes, range_end: &Bytes) -> Result<Vec<KeyValue>> {
         let request = RangeRequest {
             key: key.clone(),

@@ -27,6 +27,10 @@ pub(super) fn is_needed(
         || (request_bytes > PIECE_BYTES_MAX / 4 && encoded(transaction).len() > PIECE_BYTES_MAX)
 }
 
+/// Uploads a transaction and runs it. The state machine identifies the upload by a *ticket*, which is 0 for the first
+/// piece.
+///
+/// Before version 3 of `kv`, where `takes_callers` is false, a transaction is sent in exactly two pieces.
 pub(super) async fn commit(
     access: StoreAccess<'_>,
     transaction: &Transaction<'_>,
@@ -64,6 +68,7 @@ pub(super) async fn commit(
     Ok(committed)
 }
 
+/// Appends to `steps` the step results that the output of the final command did not include.
 async fn read_steps(session: &Session<Kv>, ticket: u64, steps: &mut Vec<u32>) -> Result<()> {
     loop {
         let query = LaterSteps(ticket, steps.len() as u64);

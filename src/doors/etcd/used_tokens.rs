@@ -14,7 +14,8 @@ const USED_MAX: usize = 65_536;
 pub(super) struct UsedTokens(Mutex<BTreeSet<TokenHash>>);
 
 impl UsedTokens {
-    /// Records the token of a caller that the store has accepted. Does nothing if the caller has no token.
+    /// Records that the caller's token was used. Does nothing if the caller has no token, or if `USED_MAX` tokens are
+    /// waiting to be reported.
     pub(super) fn note(&self, caller: Caller<'_>) {
         if let Caller::Token(token) = caller {
             let mut all = self.all();
@@ -24,7 +25,7 @@ impl UsedTokens {
         }
     }
 
-    /// Returns the tokens that were noted since the last call.
+    /// Removes and returns the tokens that were noted since the last call.
     pub(super) fn take(&self) -> Vec<TokenHash> {
         Vec::from_iter(std::mem::take(&mut *self.all()))
     }

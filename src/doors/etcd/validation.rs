@@ -30,6 +30,7 @@ impl<'a> Operation<'a> {
         range.or(put).or(delete).or(txn).ok_or(NO_KEY)
     }
 
+    /// Validates the request. `operations_max` limits the comparisons and the operations of a transaction.
     pub(super) fn check(self, operations_max: usize) -> Result<()> {
         self.check_within(operations_max)?;
         if let Self::Txn(txn) = self {
@@ -39,6 +40,8 @@ impl<'a> Operation<'a> {
         Ok(())
     }
 
+    /// Does the checks of `check`, except for conflicting writes. A nested transaction may use only the part of
+    /// `operations_max` that its parent has left.
     fn check_within(self, operations_max: usize) -> Result<()> {
         match self {
             Self::Range(range) => {

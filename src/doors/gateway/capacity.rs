@@ -30,8 +30,11 @@ const COPIES: usize = 3;
 
 pub(super) struct Capacity {
     budget: Budget,
+    /// Limits the number of client connections.
     pub(super) slots: Arc<ConnectionSlots>,
+    /// The thread that converts large requests, responses and events.
     pub(super) worker: BodyWorker,
+    /// Finds out which nodes are full, to explain a refusal for lack of space.
     pub(super) full_nodes: FullNodes,
     pub(super) pool: MemoryPool,
     /// The permits for POSTs that are queries, or `Take` commands of the built-in queue. A WebSocket also needs one to

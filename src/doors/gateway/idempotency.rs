@@ -1,9 +1,10 @@
-//! Handles POSTs with the header `Idempotency-Key`. Such a command is applied only once, even if the client repeats it
-//! at another gateway.
+//! Handles POSTs with the header `Idempotency-Key`. If the client repeats such a command, even at another gateway, it
+//! is not applied again. The repetition must come within `--idempotency-time` of the key's last use. After that, the
+//! key is forgotten.
 //!
-//! The gateway stores nothing about these requests. A hash of the key names a session in the Raft group, and that
-//! session stores a fingerprint of the first request and its output. Gateways of all versions must therefore compute
-//! both hashes in the same way.
+//! The gateway stores nothing about these requests. A hash of the key names a session in the Raft group. That session
+//! stores the first request's output, and a second hash, the request's fingerprint. Gateways of all versions must
+//! therefore compute both hashes in the same way.
 
 use super::limits::{KEY_BYTES_MAX, KEYED_POSTS_MAX};
 use super::outcome::{Cause, Failure};
@@ -31,7 +32,8 @@ impl Key {
     /// Reads the idempotency key of a command, if it has one.
     ///
     /// The fingerprint covers the JSON body as it was sent, and not the encoded command. The encoding may differ
-    /// between gateways, for example if the command has an unordered map, or if a newer machine has added a field.
+    /// between gateways, for example if the command has an unordered map, or if a newer version of the state machine
+    /// has added a field.
     pub(super) fn of(
         headers: &HeaderMap,
         command: &str,
@@ -52,6 +54,7 @@ impl Key {
 
 /// Sends the commands that have idempotency keys, and limits how many are in flight.
 pub(super) struct KeyedPosts {
+    /// How long the group remembers a key after its last use (`--idempotency-time`).
     lifetime: Duration,
     permits: Semaphore,
 }
@@ -64,8 +67,10 @@ impl KeyedPosts {
         }
     }
 
-    /// Runs a command in the group of the session `shared`. If the key was used before with the same request, returns
-    /// the earlier output instead.
+    /// Runs a command in the key's own session. If the group remembers the key with the same request, returns the
+    /// earlier output instead.
+    ///
+    /// `shared` is the session that the gateway uses for other POSTs. Here it selects the Raft group.
     pub(super) async fn call(
         &self,
         shared: &Session<AnyMachine>,

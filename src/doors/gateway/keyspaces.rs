@@ -14,6 +14,7 @@ pub(super) struct Keyspaces {
     pub(super) client: Client,
     catalog: Catalog,
     refuses_wrong_groups: bool,
+    /// The cached keyspaces, by name.
     known: Mutex<BTreeMap<String, Arc<ServedKeyspace>>>,
     /// The descriptions that were already built. They are cached because building one takes longer than a request.
     descriptions: Mutex<BTreeMap<MachineNames, Arc<Description>>>,
@@ -81,6 +82,7 @@ impl Keyspaces {
         found
     }
 
+    /// Asks the cluster for a keyspace, and finds the description of its state machine.
     async fn ask(&self, name: &str) -> Result<Arc<ServedKeyspace>, Failure> {
         let found = match self.client.any_keyspace(name).await {
             // The client's cluster map still had a deleted keyspace of this name. The refusal has made the client

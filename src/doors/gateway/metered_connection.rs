@@ -25,6 +25,7 @@ pub(super) struct MeteredConnection {
     largest_bytes: usize,
     /// The number of bytes read since the last complete message.
     read_bytes: usize,
+    /// The timer for the next attempt to reserve memory, while reading is paused.
     waiting: Option<Pin<Box<Sleep>>>,
 }
 

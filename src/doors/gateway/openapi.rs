@@ -19,6 +19,7 @@ pub(super) const HOLDS: &str = "holds something until its session ends, and all 
 const SESSION_NOTE: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
                        messages that come back are in `x-messages`.";
 
+/// Builds the document. The parameter `all` has the names of the cluster's keyspaces.
 pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
     let (mut paths, mut schemas) = (Map::new(), Map::new());
     let mut unavailable = Vec::new();
@@ -80,6 +81,7 @@ fn paths_of(keyspace: &str, served: &ServedKeyspace) -> Vec<(String, Value)> {
     calls.chain([session]).collect()
 }
 
+/// Describes the POST that calls one command or query.
 fn call(keyspace: &str, served: &ServedKeyspace, operation: &Operation) -> Value {
     let (kind, input) = (
         operation.kind(),
@@ -139,6 +141,7 @@ fn call(keyspace: &str, served: &ServedKeyspace, operation: &Operation) -> Value
     call
 }
 
+/// Describes the WebSocket of a keyspace.
 fn session(keyspace: &str, served: &ServedKeyspace) -> Value {
     let mut responses = refusals(|it| it.status() == "refused" && it != Cause::KeyReused);
     responses["101"] = json!({"description": "The session is open."});
@@ -195,7 +198,8 @@ fn routing_parameters(served: &ServedKeyspace) -> Vec<Value> {
     }
 }
 
-/// Moves the fields of each enum variant into a named schema of their own. Client generators fail on unnamed variants.
+/// Gives the data of an enum's variant its own named schema, if that data is an object with fields or a list. Client
+/// generators fail on unnamed variants.
 fn name_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value>) {
     let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut);
     let fields = variants
@@ -210,6 +214,8 @@ fn name_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value
     }
 }
 
+/// Returns the failure responses whose cause passes `is_possible`, by HTTP status. Despite the name, they can include
+/// 202 (applied, but the output is lost) and 504 (outcome unknown).
 fn refusals(is_possible: impl Fn(Cause) -> bool) -> Value {
     let possible = Cause::ALL.into_iter().filter(|it| is_possible(*it));
     let reference = |(number, code, _): (u16, &str, &str)| {
@@ -223,6 +229,7 @@ fn response(description: &str, schema: &Value) -> Value {
     json!({"description": description, "content": {"application/json": {"schema": schema}}})
 }
 
+/// Returns the schema of the response body for a failure with this cause.
 fn failure(cause: Cause) -> Value {
     let error = json!({
         "type": "object",

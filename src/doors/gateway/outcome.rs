@@ -1,7 +1,10 @@
 //! Turns the result of a command or query into the gateway's JSON response.
 //!
-//! The field `status` tells the client whether it may repeat a command. It is `applied` (or `answered` for a query),
-//! `refused` if the request had no effect, or `unknown`.
+//! The field `status` tells the client whether it may repeat a command:
+//!
+//! * `applied` (or `answered` for a query): the request has run.
+//! * `refused`: the request had no effect.
+//! * `unknown`: the command may or may not be applied.
 //!
 //! A *take* is the command `Take` of the built-in queue, which leases items to the caller. Its output omits large
 //! items, and the gateway fetches those separately.
@@ -46,6 +49,7 @@ pub(super) struct Success {
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     pub(super) cause: Cause,
+    /// The error message, and the field that it concerns. It need not be a mistake of the client.
     mistake: Mistake,
     /// Whether the cluster refused the request for lack of space. `name_full_nodes` then adds the names of the full
     /// nodes to the message.
@@ -100,6 +104,7 @@ impl Cause {
         }
     }
 
+    /// Returns the field `status` of the JSON response.
     pub(super) fn status(self) -> &'static str {
         if self == Self::NoOutput {
             "applied"
@@ -221,6 +226,8 @@ impl PendingCall {
         }
     }
 
+    /// Converts the cluster client's result of a command. `wants_receipt` is whether the response must say if all
+    /// sessions have received the command's events.
     pub(super) fn on_fate(
         self,
         fate: Fate<Delivered<Reply>>,

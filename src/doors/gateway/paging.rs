@@ -154,6 +154,7 @@ impl<'a> AnyPage<'a> {
     }
 }
 
+/// Fetches the rest of a truncated value piece by piece, and returns the complete value.
 async fn whole_value<E, F: Future<Output = Result<Reply, E>>>(
     pair: &Pair<'_>,
     caller: Option<Caller<'_>>,

@@ -15,6 +15,7 @@ pub(super) type Answer = (String, usize, EncodedOutcome);
 /// command's events, and then the answers to queries.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct AnswerPosition {
+    /// The log index of the command, or of the state on which the query ran.
     index: u64,
     is_query: bool,
 }

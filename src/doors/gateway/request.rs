@@ -64,6 +64,7 @@ impl Parameters {
         Ok(parameters)
     }
 
+    /// Returns the requested one of `levels`, or the first if the request names none.
     pub(super) fn level<T: Copy>(&self, levels: &[(&str, T)]) -> Result<T, Mistake> {
         let name = self.level.as_deref().unwrap_or(levels[0].0);
         let level = levels.iter().find(|it| it.0 == name).map(|it| it.1);
@@ -72,7 +73,7 @@ impl Parameters {
     }
 
     /// Runs a query at the requested consistency level. If the request has the token of an earlier answer, the query
-    /// sees at least the state of that answer.
+    /// sees at least the state of that answer. That guarantee ends with a forced recovery of the Raft group.
     pub(super) async fn query(
         &self,
         client: &Client,

@@ -74,8 +74,11 @@ impl AsRef<[u8]> for ReservedText {
 }
 
 enum Route<'a> {
+    /// A POST, with its keyspace and the kind and name of its operation.
     Call(&'a str, Kind, &'a str),
+    /// A request for a WebSocket, with its keyspace.
     Session(&'a str),
+    /// A request for `/openapi.json`.
     Description,
     Health,
     Metrics,
@@ -251,6 +254,7 @@ impl Routes {
         Ok(text)
     }
 
+    /// Runs a command or query that was sent by POST.
     async fn call(
         &self,
         served: Arc<ServedKeyspace>,
@@ -318,6 +322,8 @@ impl Routes {
         Box::pin(output.into_json(&session, worker, session.token().await.ok())).await
     }
 
+    /// Sends a command that has no idempotency key. `shared` is the session that the gateway's POSTs to this group
+    /// share.
     async fn run_command(
         &self,
         shared: &Session<AnyMachine>,

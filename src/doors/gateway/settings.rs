@@ -38,8 +38,8 @@ pub struct Settings {
     /// The memory budget that all callers share. The gateway derives its limits from it. In the worst case, the total
     /// memory use can exceed the budget.
     pub budget: Budget,
-    /// Whether a POST is refused if its command acquires something, such as a lock, until its session ends. POSTs share
-    /// one session, which does not end when a caller goes away.
+    /// Whether a POST is refused if its command acquires something, such as a lock, until its session ends. Ordinary
+    /// POSTs to a group share one session, which does not end when a caller goes away.
     pub refuses_holding_posts: bool,
     /// Whether a request is refused if its URL selects another group than the key in its input does. Otherwise the
     /// response only has a warning.

@@ -66,6 +66,7 @@ pub(super) struct Socket {
 /// The reason why a WebSocket ends: the close code for the client, and a description.
 type CloseReason = (CloseCode, String);
 
+/// The state of a WebSocket that is being served.
 struct SocketLoop {
     socket: Socket,
     client: Client,
@@ -83,7 +84,7 @@ struct SocketLoop {
     /// The number of messages sent so far, without the extra pings.
     sent_count: u64,
     /// The time until which the client may rely on what its session holds, such as locks. It is `None` until the client
-    /// sends a command that acquires something.
+    /// sends a command that acquires something, and again after the client's close frame.
     held_until_ns: Option<u64>,
 }
 
@@ -435,6 +436,7 @@ impl SocketLoop {
         self.feed(Message::text(json_message.to_string())).await
     }
 
+    /// Queues a message in the write buffer of `stream`, without flushing it.
     async fn feed(&mut self, message: Message) -> Result<(), CloseReason> {
         self.is_flushed = false;
         self.sent_count += 1;

@@ -23,8 +23,11 @@ enum Relation {
     AtMost,
 }
 
-/// A number that a run measures: the throughput (`Done`), a latency percentile, the longest latency, or the count of
-/// errors.
+/// A number that a run measures.
+///
+/// * `Done` is the throughput, in completed operations per second.
+/// * `P50` to `P9999` are percentiles of the latency (`P9999` is 99.99 %), and `Max` is the longest latency.
+/// * `Errors` is the number of errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Metric {
     Done,
@@ -37,7 +40,8 @@ pub(crate) enum Metric {
     Errors,
 }
 
-/// A quantity by which runs are compared: a metric, or the servers' processor time or written bytes per operation.
+/// A quantity by which runs are compared. It is either a `Metric` or a cost per operation: the servers' processor time
+/// (`Cpu`), or the bytes that they write (`Written`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Figure {
     Of(Metric),

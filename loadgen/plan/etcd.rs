@@ -185,6 +185,7 @@ impl Etcd {
         both.into_iter().filter(|it| !it.0.is_empty())
     }
 
+    /// Returns whether only one measurement is made: one round on one cluster.
     pub(crate) fn is_one_run(&self) -> bool {
         self.rounds() == 1 && self.against.is_empty()
     }
@@ -203,6 +204,7 @@ impl Etcd {
             .unwrap_or(if self.against.is_empty() { 1 } else { 5 })
     }
 
+    /// Returns the number of watchers, which is 0 without `--op watch`.
     pub(crate) fn watchers(&self) -> u16 {
         self.watchers.unwrap_or(100) * u16::from(self.op == Op::Watch)
     }
@@ -253,6 +255,7 @@ fn tls_files(text: &str) -> Result<TlsFiles, &'static str> {
     })
 }
 
+/// Parses `NAME:PASSWORD`. Without a colon, the password is taken from `ETCDCTL_PASSWORD`.
 fn user(text: &str) -> Result<(String, String), &'static str> {
     let apart = std::env::var("ETCDCTL_PASSWORD").ok();
     let both = text

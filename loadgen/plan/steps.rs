@@ -1,5 +1,5 @@
-//! The options of a sweep, which measures at rising rates. They say which rates are tried, and which latencies are
-//! acceptable.
+//! The options of a sweep, which measures at rising rates. The options say which rates are tried, and which latencies
+//! are acceptable.
 //!
 //! A rate *holds* if the cluster keeps up with it and meets those latencies. The *knee* is the highest rate that holds.
 

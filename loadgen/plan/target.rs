@@ -121,8 +121,8 @@ impl Target {
         self.batch.unwrap_or(BATCH_DEFAULT)
     }
 
-    /// Returns the number of pushed but unacknowledged items at which clients begin to take items, summed over all
-    /// threads and groups.
+    /// Returns the backlog at which clients begin to take items. The backlog is the number of items that are pushed but
+    /// not acknowledged, summed over all threads and groups.
     pub(crate) fn outstanding(&self) -> u32 {
         self.outstanding.unwrap_or(OUTSTANDING_DEFAULT)
     }
@@ -132,7 +132,8 @@ impl Target {
         if self.is_kv() { 1 } else { 4 }
     }
 
-    /// Fails if a `kv` is to have more than one group, or if a `map` or `kv` has fewer keys than there are clients.
+    /// Checks that the keys can be divided among the groups and clients. Fails if a `kv` is to have more than one
+    /// group, or if a `map` or `kv` has fewer keys than there are clients.
     pub(crate) fn check_divisible(&self, groups: u32, clients: u32) -> Result<(), &'static str> {
         if self.is_kv() && groups > 1 {
             return Err("--machine kv has one group: leave --groups out");

@@ -31,11 +31,11 @@ pub(crate) struct Tuning {
     #[arg(long, default_value = "10m", value_parser = time)]
     pub(crate) time: Duration,
 
-    /// Writes a second that the disk sustains [default: measured]
+    /// Writes a second that the disk sustains [default: measured, unless --try is given]
     #[arg(long, value_name = "PER_SECOND", value_parser = rate)]
     pub(crate) iops: Option<u64>,
 
-    /// Bytes a second that the disk sustains, such as 125MiB [default: measured]
+    /// Bytes a second that the disk sustains, such as 125MiB [default: measured, unless --try is given]
     #[arg(long, value_name = "BYTES", value_parser = size)]
     pub(crate) bandwidth: Option<u64>,
 
@@ -50,8 +50,10 @@ pub(crate) struct Tuning {
 }
 
 impl Goal {
-    /// Returns the quantity by which settings are compared for this goal. At a fixed rate, all settings that keep up
-    /// have the same throughput, so the throughput goal then compares the processor time per operation.
+    /// Returns the quantity by which settings are compared for this goal.
+    ///
+    /// The throughput goal normally compares `Metric::Done`, the completed operations per second. At a fixed rate, that
+    /// number is the same for all settings that keep up, so the processor time per operation is compared instead.
     pub(crate) const fn figure(self, rate: Option<Rate>) -> Figure {
         match (self, rate) {
             (Self::Latency, _) => Figure::Of(Metric::P99),

@@ -11,7 +11,7 @@
 use margay_client::input::size;
 use margay_resources::bench::SEQUENCE_BYTES;
 
-/// The largest payload: the size limit of a command, minus its header.
+/// The largest payload. A command consists of a header of 24 bytes and a payload, and may have 1 MiB in total.
 const SIZE_BYTES_MAX: u32 = (1 << 20) - 24;
 
 /// The number of offsets in the pool at which a filler can start. Must be a power of two.
@@ -38,7 +38,7 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    /// Creates a workload whose commands have `size` bytes. `reads` is the fraction of reads, from 0 to 1.
+    /// Creates a workload whose payloads have `size` bytes. `reads` is the fraction of reads, from 0 to 1.
     pub(crate) fn new(size: u32, reads: f64, seed: u64) -> Self {
         let size = usize::try_from(size).expect("a payload is in memory");
         let filler_bytes = size
@@ -69,8 +69,10 @@ impl Workload {
         }
     }
 
-    /// Appends the payload of a client's command to `out`. The loads on queues and keys pass their own id of the item
-    /// or the put as `sequence`.
+    /// Appends the payload of a client's command to `out`.
+    ///
+    /// `sequence` need not be a command's sequence number. The queue benchmark passes the number of an item, and the
+    /// key-value benchmark passes the id of a write.
     pub(crate) fn write_payload(&self, client: usize, sequence: u64, out: &mut Vec<u8>) {
         let offset = mix(((client as u64) << 40) ^ sequence) & (POOL_OFFSETS - 1);
         let offset = usize::try_from(offset).expect("the pool is small");
@@ -79,7 +81,8 @@ impl Workload {
     }
 }
 
-/// Parses the size of a command, which must be large enough for the sequence number and at most `SIZE_BYTES_MAX`.
+/// Parses `--size`, the size of a command's payload (without the header). The payload must be large enough for the
+/// sequence number, and have at most `SIZE_BYTES_MAX` bytes.
 pub(crate) fn command_size(text: &str) -> Result<u32, String> {
     let range = SEQUENCE_BYTES as u64..=u64::from(SIZE_BYTES_MAX);
     let bytes = Some(size(text)?).filter(|bytes| range.contains(bytes));
@@ -87,6 +90,7 @@ pub(crate) fn command_size(text: &str) -> Result<u32, String> {
     bytes.ok_or_else(|| format!("a command has {} to {} bytes", range.start(), range.end()))
 }
 
+/// Parses a fraction from 0 to 1.
 pub(crate) fn share(text: &str) -> Result<f64, String> {
     let share: f64 = text.parse().map_err(|_| "not a number".to_owned())?;
     if (0.0..=1.0).contains(&share) {

@@ -84,12 +84,14 @@ impl Protocol {
         Ok(())
     }
 
+    /// Returns the session that sent the request with this number, if the session still exists.
     pub(super) fn session_of(&self, number: RequestNumber) -> Option<SessionKey> {
         self.sessions
             .key(number.slot, number.generation, GENERATION_MASK)
     }
 
-    /// Records that the leader answered this command before all sessions had received the command's events.
+    /// Records that the leader answered this command although some sessions had not yet received the events that the
+    /// command published. `take_unreceived` reports that to the application.
     fn note_unreceived(&mut self, number: RequestNumber) {
         let command = self.session_of(number).and_then(|key| {
             let sequencer = &self.sessions.get(key)?.sequencer;
@@ -150,8 +152,8 @@ impl Protocol {
         self.send_held_back(key);
     }
 
-    /// Sends the session's unsent commands. Each completed command makes space in the congestion window, which may have
-    /// held them back.
+    /// Sends the session's unsent commands. They may have been held back by the congestion window (the limit on the
+    /// session's unanswered commands), in which each answer makes space.
     pub(super) fn send_held_back(&mut self, key: SessionKey) {
         let session = self.sessions.get(key);
         if session.is_some_and(|session| session.sequencer.has_unsent()) {
@@ -272,8 +274,8 @@ impl Protocol {
         }
     }
 
-    /// Gives up a command with `refusal`, and sends a skip under its sequence number. The session of an idempotency key
-    /// is left instead.
+    /// Gives up a command with `refusal`, and sends a skip under its sequence number. A session that was opened for an
+    /// idempotency key sends no skip. The client detaches from that session instead.
     pub(super) fn skip(&mut self, key: SessionKey, sequence: SequenceNumber, refusal: Refusal) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -356,8 +358,8 @@ impl Protocol {
         });
         let group = session.group;
         let known = session.sequencer.acknowledged_below()..=session.sequencer.next();
-        // The leader must expect a number that this client knows. The exception is the session of an idempotency key,
-        // whose command another client may already have sent.
+        // The leader must expect a sequence number that this client has in flight or would use next. The exception is a
+        // session for an idempotency key, because another client may already have sent that session's command.
         if !known.contains(&attached.next) && !session.is_keyed() {
             self.end_session(key, Refusal::UnknownSession);
             return Ok(());
@@ -376,7 +378,7 @@ impl Protocol {
     }
 
     /// Handles a refused bind request. `TooManySessions` ends only a session that was never opened. An open session
-    /// retries, because its commands may be in flight.
+    /// retries, because it may have commands in flight.
     fn on_bind_refused(&mut self, key: SessionKey, refusal: Refusal) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;

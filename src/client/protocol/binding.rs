@@ -30,8 +30,8 @@ use margay_wire::client::{Attach, Attached, Close, Command};
 /// delay.
 const IMMEDIATE_REDIRECTS_MAX: u32 = 2;
 
-/// A binding or a connection that has lasted this long counts as a success, so its backoff is reset when it fails.
-/// Without this minimum, a connection that breaks on first use would be retried without growing delays.
+/// When a binding or a connection fails after it has lasted this long, its backoff is reset. Without this minimum, a
+/// connection that breaks on first use would be retried without growing delays.
 pub(super) const STABLE_AFTER_NS: u64 = 1_000_000_000;
 
 /// The shortest interval between keep-alives, however short the configured timeouts are.
@@ -148,8 +148,8 @@ impl Protocol {
         let due_ns = self.now_ns + delay_ns;
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));
-        // If no leader is found for a long time, the map may be outdated. The leader may be a new member that the map
-        // lacks, while the node that it replaced still answers this client.
+        // If no leader is found for a long time, the map may be outdated. For example, the leader may be a new member
+        // that the map does not list yet.
         if session.redirects > IMMEDIATE_REDIRECTS_MAX && session.redirects.is_power_of_two() {
             self.want_map();
         }
@@ -177,8 +177,9 @@ impl Protocol {
         }
     }
 
-    /// Records the leader that the node `asked` has named. If that leader is currently unreachable, an election will
-    /// soon replace it, so the client asks the other members instead of waiting for it.
+    /// Records the leader that the node `asked` has named, and requests a new map if that leader's address is unknown.
+    /// If the client cannot reach that leader, an election may soon replace it, so the client asks the other members
+    /// instead of waiting.
     pub(super) fn follow_hint(
         &mut self,
         group: GroupId,
@@ -206,7 +207,8 @@ impl Protocol {
         self.has_link(node, group, |link| link.is_failing(self.now_ns))
     }
 
-    /// Returns whether a link to the group's shard on this node has recently failed, and is not ready.
+    /// Returns whether some link to the group's shard on this node is not ready, and has failed since its backoff was
+    /// last reset.
     pub(super) fn has_failed(&self, node: NodeId, group: GroupId) -> bool {
         self.has_link(node, group, |link| {
             !link.is_ready() && link.backoff.failures() > 0
@@ -307,8 +309,8 @@ impl Protocol {
         sent
     }
 
-    /// Removes a closing session that has not been opened and has no open request in flight. No close request is
-    /// needed.
+    /// Removes a session that the application closed before it was opened, unless a request to open it is in flight.
+    /// Such a session needs no close request.
     fn close_unopened(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;

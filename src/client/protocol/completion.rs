@@ -102,7 +102,9 @@ pub enum Completion<'a> {
     },
 }
 
-/// A queued completion. Its output or payload, if it has any, is stored in `Completions::buffer`.
+/// A queued completion. `Inline` is a completion without bytes. The other variants refer to bytes in
+/// `Completions::buffer`: the output of a command (`Output`), the output of a query (`Answer`), or the payload of an
+/// event.
 #[derive(Clone, Copy, Debug)]
 enum Record {
     Inline(Completion<'static>),

@@ -3,13 +3,14 @@
 //! The client learns the nodes from the *map*, its copy of the cluster's nodes and groups. If all nodes that it knows
 //! were replaced before it read the map again, it could lose the cluster. So the client stays connected to two nodes,
 //! and requests the map when it loses a connection. When one of the two nodes leaves, the other reports the nodes that
-//! have joined meanwhile, however quickly they joined.
+//! have joined meanwhile.
 //!
 //! Apart from that, the map is refreshed only rarely. It may be large, and reading it wakes group 0, the Raft group
-//! that holds the cluster's metadata.
+//! that holds the cluster's metadata. A map is *unconfirmed* if the node that sent it had no contact with a quorum of
+//! group 0.
 //!
-//! A *link* is the reusable state of a connection. An *endpoint* is an address that the user gave. A *hello* is the
-//! first message in each direction of a connection.
+//! A *link* is the state that the client reuses for each connection to one destination. An *endpoint* is an address
+//! that the user gave.
 
 use super::Protocol;
 use crate::protocol::keys::ConnectionId;
@@ -24,8 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Number of nodes to which a client stays connected.
 const CONTACTS_MIN: usize = 2;
 
-/// The interval at which the connections and the age of the map are checked. A client that exits before the first check
-/// makes no connection just to reach `CONTACTS_MIN`.
+/// The interval at which the connections and the age of the map are checked. Connections for `CONTACTS_MIN` are made
+/// only by these checks, so a short-lived client is spared them.
 pub(super) const CHECK_INTERVAL_NS: u64 = 1_000_000_000;
 
 /// The age at which the map is requested again.
@@ -34,7 +35,7 @@ const MAP_AGE_NS_MAX: u64 = 30_000_000_000;
 /// The age at which the map is requested again if it may be outdated. This applies in three cases:
 ///
 /// * The client is connected to fewer than `CONTACTS_MIN` nodes.
-/// * Group 0 has not confirmed the map.
+/// * The map is unconfirmed.
 /// * A session finds no replica to read from.
 const DOUBTED_MAP_AGE_NS_MAX: u64 = 3_000_000_000;
 
@@ -64,10 +65,10 @@ impl Protocol {
         }
     }
 
-    /// Detects that the addresses which the user gave no longer lead to the client's cluster. They may belong to
+    /// Returns a refusal if the addresses that the user gave no longer lead to the client's cluster. They may belong to
     /// another cluster, or to no cluster.
     ///
-    /// Returns the refusal from the last of these addresses if all of the following holds:
+    /// The result is the refusal from the last of these addresses. It is `None` unless all of the following holds:
     ///
     /// * No connection is ready.
     /// * Each address has refused the client. A silent address does not count, because the cluster may still be there.
@@ -107,8 +108,8 @@ impl Protocol {
         }
     }
 
-    /// Requests the map unless it is recent. Called when the map lists no member that a session could read from. The
-    /// client has no other way to learn that the group has a new member.
+    /// Requests the map unless it is recent. Called when a session finds no member to read from, because a newer map
+    /// may list a new member.
     pub(super) fn refresh_stale_members(&mut self) {
         if self.now_ns - self.maps.received_ns >= DOUBTED_MAP_AGE_NS_MAX {
             self.want_map();
@@ -162,7 +163,7 @@ impl Protocol {
     }
 
     /// Closes the connection of a link, and makes the sessions that waited for the link look for their leader again.
-    /// Forgets the link's failures, because the node that they concerned has moved, or was replaced or removed.
+    /// Also forgets the link's failures, because its node has moved, or was replaced or removed.
     fn reset_link(&mut self, number: u32) {
         let generation = self.links[number as usize].generation;
         let connection = ConnectionId {

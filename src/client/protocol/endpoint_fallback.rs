@@ -61,8 +61,8 @@ impl Protocol {
         (0..self.endpoints.len()).filter(is_unmapped).collect()
     }
 
-    /// Dials the endpoints that the map does not list and whose node is still unknown, to learn which nodes they lead
-    /// to.
+    /// Dials endpoints to learn which nodes they lead to. Leaves out an endpoint if the map lists its address, or if
+    /// its node is already known.
     pub(super) fn explore_endpoints(&mut self) {
         for position in self.unmapped_endpoints() {
             let number = self.link_to(Target::Endpoint(position));

@@ -10,14 +10,16 @@
 //! Two rules establish that order:
 //!
 //! * Each answer carries the number of the last event that precedes it, and is held until that event is delivered.
-//! * An event is held while a command that was in flight at its arrival may still have to be delivered before it.
+//! * An event may belong after the answer to a command that was in flight when the event arrived. So the event is held
+//!   until those commands have completed, or until an answer shows that the event comes first.
 //!
-//! A held event is nevertheless acknowledged as soon as it arrives. Otherwise a command that waits for the receipt of
-//! its own events would not get its answer.
+//! A held event is nevertheless acknowledged as soon as it arrives. A server can delay the answer to a command until
+//! the command's events are acknowledged, so the event and the answer would otherwise wait for each other.
 //!
 //! A session receives events either from the leader or from another replica, its *read replica*. A `Listen` frame
-//! subscribes to events, and also acknowledges those that have arrived. Each subscription has a *binding number*, and
-//! events are sent through the subscription with the greatest number.
+//! subscribes to events, and also acknowledges those that have arrived. A session numbers its subscriptions
+//! (`listen_count`, sent in the field `binding`), and events are sent through the subscription with the greatest
+//! number.
 
 use super::Protocol;
 use crate::protocol::completion::{Completion, Outcome};
@@ -54,8 +56,8 @@ impl Protocol {
         self.unreceived.remove(&(key, sequence))
     }
 
-    /// Subscribes to a session's events again, under a new binding number. The events continue after the last event
-    /// that has arrived.
+    /// Subscribes to a session's events again, under a new subscription number. The events continue after the last
+    /// event that has arrived.
     pub(super) fn listen_anew(&mut self, key: SessionKey) {
         if let Some(session) = self.sessions.get_mut(key).filter(|it| !it.is_keyed()) {
             session.listen_count += 1;
@@ -63,7 +65,8 @@ impl Protocol {
         }
     }
 
-    /// Reports the last received event to the leader, and to the session's read replica if it has one.
+    /// Sends the `Listen` frame, which acknowledges the received events. It goes to the leader, and to the session's
+    /// read replica if there is one.
     fn listen(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;
@@ -76,7 +79,8 @@ impl Protocol {
         }
         if let Binding::Bound(connection, attachment) = binding {
             let listen = listen(attachment);
-            // A new leader learns of lost events only from the client.
+            // Servers drop events if a session falls too far behind. A new leader learns of such a loss only from the
+            // client, through a `Receipt`.
             let has_loss = lost > Index::ZERO && self.supports(connection, Rules::READERS);
             let own = || self.node_of(connection).filter(|_| has_loss);
             let node = reader.map(|it| it.node).or_else(own);
@@ -101,8 +105,8 @@ impl Protocol {
         }
     }
 
-    /// Writes a frame that normally gets no response, and therefore does not start the connection's silence timer.
-    /// Writes nothing if the server is too old to support events.
+    /// Writes a frame that normally gets no response, so the client does not start to wait for one. Writes nothing if
+    /// the server is too old to support events.
     fn write_one_way(&mut self, connection: ConnectionId, write: impl FnOnce(&mut Vec<u8>)) {
         let link = self.link_mut(connection);
         let Some(link) = link.filter(|link| link.protocol >= Rules::EVENTS.number()) else {
@@ -167,8 +171,9 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return Ok(());
         };
-        // Accept only the next event, allowing for those that the server reports as lost. An earlier subscription on
-        // this connection may still send other events.
+        // Accept only the next event. `lost` is the number of events directly before this one that the server has
+        // dropped, so the numbers may jump by that much. Other events may still come from an earlier subscription on
+        // this connection.
         let is_next = (event.number.saturating_sub(lost)..=event.number)
             .contains(&(session.events_received + 1));
         let is_next = is_next || mutant::is(Mutant::EventsTwice);
@@ -235,8 +240,8 @@ impl Protocol {
     }
 }
 
-/// Returns a function that builds the session's `Listen` frame for a given attachment (the session's number on one
-/// connection), and the request number for that frame.
+/// Returns two things: a function that builds the session's `Listen` frame, and the request number for that frame. The
+/// function takes an *attachment*, the number that identifies the session on one connection.
 fn listen_request(
     key: SessionKey,
     session: &Session,

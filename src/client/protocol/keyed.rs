@@ -6,10 +6,10 @@
 //! The session must give the next client the same answer as this client, so it differs from other sessions:
 //!
 //! * The client never acknowledges the output, so the group keeps it.
-//! * Other sessions replace a refused command by a no-op. This session does not, so number 1 stays free.
+//! * A command that is given up is not replaced by a no-op, so sequence number 1 stays free.
 //! * The client does not subscribe to events, and no answer waits for them.
-//! * Other sessions count their attempts to open in the field `attempt`. Here that field holds a fingerprint of the
-//!   command, and never changes.
+//! * The field `attempt` holds a fingerprint of the command, and never changes. In other sessions, it counts the
+//!   attempts to open the session.
 //! * The client only detaches from the session, and does not end it. The group lets it expire.
 
 use super::Protocol;

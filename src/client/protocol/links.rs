@@ -33,8 +33,9 @@ impl Protocol {
     }
 
     /// Returns the next connection that has new bytes to send. A connection is not returned again merely because some
-    /// of its bytes are still unsent. With TLS, this call encrypts the new bytes, so [`Self::unsent`] includes them
-    /// only afterwards.
+    /// of its bytes are still unsent.
+    ///
+    /// With TLS, this call encrypts the new bytes. Before the call, [`Self::unsent`] does not include them.
     pub fn next_unsent(&mut self) -> Option<ConnectionId> {
         let connection = self.unsent.pop_front()?;
         if let Some(link) = self.link_mut(connection) {
@@ -103,8 +104,8 @@ impl Protocol {
             link.silent_since_ns = None;
             return self.on_plain(connection, bytes);
         }
-        // TLS handshake records are no answer. Until the server's hello has arrived, the connection still counts as
-        // silent.
+        // TLS handshake records do not count as an answer. So the time since the client began to wait
+        // (`silent_since_ns`) is cleared only if the server's hello has already arrived.
         link.silent_since_ns = link.silent_since_ns.filter(|_| !link.is_ready());
         self.on_records(connection, bytes);
     }
@@ -346,8 +347,8 @@ impl Protocol {
         }
     }
 
-    /// Returns whether the protocol version negotiated on this connection is at least that of the cluster version
-    /// `rules`.
+    /// Returns whether this connection's negotiated protocol version includes the features of `rules`. A `Rules` value
+    /// names a version of the cluster's behaviour.
     pub(super) fn supports(&self, connection: ConnectionId, rules: Rules) -> bool {
         let link = self.link(connection);
         link.is_some_and(|link| link.protocol >= rules.number())
@@ -370,8 +371,8 @@ impl Protocol {
         }
     }
 
-    /// Returns the number of a link to a shard of a node. If there are several parallel links (lanes) to each shard,
-    /// `slot` selects one of them.
+    /// Returns the number of a link to a shard of a node. The client can have several parallel links (*lanes*) to each
+    /// shard, and uses lane `slot` modulo their number.
     pub(super) fn shard_link(&mut self, node: NodeId, shard: ShardId, slot: u32) -> u32 {
         let lanes = u32::from(self.options.connections_per_shard.max(1));
         let lane = u16::try_from(slot % lanes).expect("there are at most 65,535 lanes");

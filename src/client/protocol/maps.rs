@@ -1,7 +1,7 @@
 //! Fetches the *map*, which lists the cluster's nodes, groups and keyspaces.
 //!
-//! The node that is asked may be down, or may have an outdated map. So the client tries other nodes until it has a
-//! usable map:
+//! The client begins with its *endpoints*, the addresses that the user gave. The node that is asked may be down, or may
+//! have an outdated map. So the client tries other nodes until it has a usable map:
 //!
 //! ```text
 //!   wanted ──> requested on a ready connection ──> answered
@@ -9,9 +9,11 @@
 //!     └── pause ───┘ try the next endpoint, and the next node of the map
 //! ```
 //!
-//! An *endpoint* is an address that the user gave. A map is *unconfirmed* if its node had no contact with a quorum of
-//! group 0, the Raft group that holds the cluster's metadata. Such a map may be arbitrarily old. Map requests are
-//! numbered, so that a caller can wait for a map that was requested after its call.
+//! A map is *unconfirmed* if its node had no contact with a quorum of group 0, the Raft group that holds the cluster's
+//! metadata. Such a map may be arbitrarily old. The client routes by the newest map that it has, even an unconfirmed
+//! one. But callers that wait for a map continue only when the client *accepts* one, which ends the search.
+//!
+//! Map requests are numbered, so that a caller can wait for a map that was requested after its call.
 //!
 //! The first map decides which cluster the client belongs to. If the application expects a certain cluster name, the
 //! client checks a node's cluster name before it requests that first map.
@@ -109,8 +111,8 @@ impl Protocol {
         {
             return;
         }
-        // `endpoint_cursor` advances after a failed request, so the next request goes to another connection if there is
-        // one. Connections whose last map was unconfirmed come last. After a failure, more addresses are dialed too.
+        // Choose among the ready connections, starting at `endpoint_cursor`. The cursor advances after a failed
+        // request, so that the requests rotate. Connections whose last map was unconfirmed come last.
         let count = self.links.len();
         let in_turn = (0..count).map(|at| at.wrapping_add(self.endpoint_cursor) % count);
         let ready = in_turn.filter_map(|number| self.ready_connection(u32::try_from(number).ok()?));
@@ -220,7 +222,8 @@ impl Protocol {
         self.pause_map();
     }
 
-    /// Handles a node's answer about which cluster it belongs to. Requests the map if that is the expected cluster.
+    /// Handles a node's answer about which cluster it belongs to (its `Formation`). Requests the map if that is the
+    /// expected cluster.
     fn on_formation(&mut self, connection: ConnectionId, formation: Formation) {
         let expected = self.maps.expected_name.clone().unwrap_or_default();
         match formation {
@@ -282,9 +285,9 @@ impl Protocol {
     /// Asks the other endpoints before the first map is accepted. Called if the node that sent the map lacks a
     /// connection to some other node.
     ///
-    /// A forced recovery may have excluded the sender from the cluster without its knowledge, which the map of another
-    /// endpoint would show. So the client keeps asking for up to `CROSS_CHECK_NS`, while some endpoint may still
-    /// answer.
+    /// An operator may have rebuilt the cluster without the sender (a *forced recovery*). The sender would not know
+    /// that, but the map of another endpoint would show it. So the client keeps asking for up to `CROSS_CHECK_NS`,
+    /// while some endpoint may still answer.
     fn cross_check(&mut self) {
         let until_ns = *self
             .maps

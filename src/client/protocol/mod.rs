@@ -108,16 +108,20 @@ pub struct Protocol {
     /// A reusable buffer for the plaintext of received TLS records.
     plain: Vec<u8>,
     client: ClientId,
-    /// The number of sessions opened so far. It is mixed into `client`, so that each session gets its own client id.
+    /// The number of sessions opened so far. A new session's client id is `client` XOR this number, so that each
+    /// session has its own id.
     opened_count: u64,
     random: Random,
     now_ns: u64,
     endpoints: Vec<String>,
     /// Selects the endpoint, and the ready connection, that the next request for the map tries first.
     endpoint_cursor: usize,
+    /// The current map, and the presumed leader of each group.
     router: Router,
+    /// The progress of the requests for the map.
     maps: MapSearch,
     links: Vec<Link>,
+    /// The position in `links` of the link to each destination.
     link_of: BTreeMap<Target, u32>,
     sessions: Sessions,
     /// The queue of waiting sessions for each group whose leader is overloaded.
@@ -137,8 +141,7 @@ pub struct Protocol {
     unacknowledged: Vec<SessionKey>,
     /// The buffer of the last delivered event, kept for reuse by the next event that arrives.
     spare_payload: Vec<u8>,
-    /// The `Linearizable` commands that completed although not all sessions had received the events that they
-    /// published.
+    /// The commands of `submit_linearizable` that were answered before their events had reached all recipient sessions.
     unreceived: BTreeSet<(SessionKey, SequenceNumber)>,
     /// The number of responses that refused a command.
     refused_count: u64,
@@ -147,10 +150,11 @@ pub struct Protocol {
     /// The time since which every endpoint has refused this client, for example because another cluster uses the
     /// addresses.
     other_cluster_since_ns: Option<u64>,
-    /// The sessions that were confirmed or suspended, and that `next_changed` has not returned yet.
+    /// The sessions that `next_changed` has yet to return. For each of them, a renewal was confirmed or has become
+    /// overdue (see `renewal`).
     changed: BTreeSet<SessionKey>,
     /// For each group, the position in its log that queries must reflect, as set by `at_least`. A position is a
-    /// recovery number (see `recoveries`) and a log index.
+    /// recovery number (see `Self::recoveries`) and a log index.
     token_floors: BTreeMap<GroupId, (u32, Index)>,
     /// For each group, the highest position that was seen by a session that has ended, or by a request without a
     /// session.
@@ -348,8 +352,10 @@ impl Protocol {
         self.sessions.get(key).map(|session| session.seen)
     }
 
-    /// Returns the recovery number of the session's group, which is 0 at first and changes with each forced recovery.
-    /// Returns `None` while the session is not open.
+    /// Returns the recovery number of the session's group, or `None` while the session is not open.
+    ///
+    /// The number is an identifier and not a count. It is 0 at first, and changes with each forced recovery, in which
+    /// an operator restarts a group that has lost its quorum.
     #[must_use]
     pub fn recoveries(&self, key: SessionKey) -> Option<u32> {
         Some(self.sessions.get(key)?.identity?.incarnation)

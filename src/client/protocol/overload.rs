@@ -1,6 +1,7 @@
 //! Handles backpressure from a group's leader, and cancels commands.
 //!
-//! While a leader is overloaded, the sessions of its group send in turns. `overload_queue` explains why.
+//! While a leader is overloaded, the sessions of its group wait in a queue and send in turns. Otherwise the leader
+//! would spend its time refusing commands. `state::overload_queue` decides whose turn it is.
 //!
 //! While the group's disks are full, a refused command blocks the later commands of its session, although these might
 //! free space. The client can then replace the command by a *skip*, a no-op with the same sequence number. A command
@@ -13,9 +14,9 @@ use crate::protocol::state::timer::Timer;
 use margay_types::{GroupId, OperationId, SequenceNumber};
 use margay_wire::{Code, Refusal};
 
-/// `cancel` makes a session resend immediately only if the session has at most this many commands in flight, and at
-/// most `RESENT_BYTES_MAX` bytes.
+/// The most commands in flight with which `cancel` still makes a session resend immediately.
 const RESENT_COMMANDS_MAX: usize = 16;
+/// The most bytes in flight with which `cancel` still makes a session resend immediately.
 const RESENT_BYTES_MAX: usize = 64 << 10;
 
 impl Protocol {
@@ -42,11 +43,11 @@ impl Protocol {
         })
     }
 
-    /// Skips the command that is blocked by a lasting lack of space, if the newly submitted `operation` differs from
-    /// that command's. A different operation may free space.
+    /// Called when `operation` is submitted to a paused session. If the session has lacked disk space for a while,
+    /// skips its first unsent command, because the new operation may free space.
     ///
-    /// After a submission of the same operation, the decision is left to the next refusal. Otherwise two producers
-    /// would keep displacing each other's commands, and fill the log with skips.
+    /// Does nothing if both commands have the same operation. Otherwise two producers that share the session would keep
+    /// displacing each other's commands, and fill the log with skips.
     #[cold]
     pub(super) fn skip_blocker_of(&mut self, key: SessionKey, operation: OperationId) {
         let Some(session) = self
@@ -78,7 +79,8 @@ impl Protocol {
         };
         let is_busy = session.sequencer.len() > RESENT_COMMANDS_MAX
             || session.sequencer.bytes() > RESENT_BYTES_MAX;
-        // A skip would use up an idempotency key, so `skip` leaves such a session instead.
+        // A skip would use up an idempotency key. So for the session of such a key, `skip` detaches from the session
+        // instead.
         match session.identity.filter(|_| is_busy && !session.is_keyed()) {
             Some(identity) => {
                 _ = session
@@ -139,6 +141,8 @@ impl Protocol {
         }
     }
 
+    /// Periodically allows the queued sessions a few more commands (a *top-up*), so that they proceed even if no
+    /// answers arrive. Removes the queue once the overload has passed.
     pub(super) fn on_top_up_timer(&mut self, group: GroupId) {
         let queue = self.overload_queues.get_mut(&group);
         let queue = queue.expect("only its timer closes a waiting room");

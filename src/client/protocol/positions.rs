@@ -1,14 +1,15 @@
-//! Tracks the log positions from which consistency tokens are made, and the positions that received tokens require.
+//! Tracks positions in the logs of groups, for consistency tokens.
 //!
 //! A *token* lets one client read what another has written: it lists how far its creator has seen the log of each
 //! group. A client that is given the token reads only states at or after those positions.
 //!
-//! A forced recovery of a group can discard entries and reuse their indexes. So a position consists of an index and a
-//! *recovery number*, which is 0 at first and changes with each forced recovery of the group.
+//! An operator can force a group that has lost its quorum to recover, which can discard entries and reuse their
+//! indexes. So a position consists of an index and a *recovery number* (`incarnation` in the code). That number is 0 at
+//! first, and changes with each forced recovery of the group.
 //!
-//! Known limitation: this file orders positions by their recovery numbers, but current servers choose these numbers at
-//! random. The cluster's map has only the count of recoveries. So after a forced recovery, a token can carry the wrong
-//! number and be refused.
+//! Known limitation: this file assumes that recovery numbers grow, but current servers choose them at random. Also, the
+//! cluster's map holds the count of a group's recoveries instead of its recovery number. So after a forced recovery, a
+//! token can carry the wrong number and be refused.
 
 use super::Protocol;
 use crate::protocol::state::session::Session;
@@ -16,8 +17,8 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
 use std::collections::BTreeMap;
 
-/// The recovery number and the log index for each group. A higher recovery number outranks any index with a lower
-/// recovery number.
+/// The recovery number and the log index for each group. Positions are compared by recovery number first, and then by
+/// index.
 type Positions = BTreeMap<GroupId, (u32, Index)>;
 
 fn raise(positions: &mut Positions, group: GroupId, to: (u32, Index)) {

@@ -10,8 +10,7 @@
 //! ```
 //!
 //! A probe is a request to attach to a session that cannot exist. So it changes nothing, and servers of all versions
-//! answer it. Probes do not close the connection to a node that is merely slow, as long as the node leads all groups
-//! that wait for that connection.
+//! answer it. A slow node keeps its connection, unless a probed group turns out to have another leader.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber};
@@ -27,8 +26,9 @@ pub(super) const PROBE_AFTER_NS: u64 = 250_000_000;
 pub(super) const PROBE_PAUSE_DIVISOR: u64 = 8;
 
 impl RequestNumber {
-    /// Returns the request number of a probe. It reuses the layout of a query's number: the slot holds the number of
-    /// the silent link plus one, and the generation holds the group id.
+    /// Returns the request number of a probe, whose fields tell `on_probe_answer` what was probed. The field `slot`
+    /// holds `link + 1`, where `link` identifies the silent connection. The group id is stored like the generation of a
+    /// query.
     const fn of_probe(link: u32, group: GroupId) -> Self {
         Self {
             kind: RequestKind::Map,

@@ -4,8 +4,8 @@
 //! without a session goes to the leader or to another member, depending on the options. The client finds these nodes in
 //! the *map*, its copy of the cluster's nodes and groups.
 //!
-//! Commands without a session (`QueryKind::Loose`) and `Identify` requests can be repeated too, so they take the same
-//! path.
+//! Two other kinds of request take the same path, because they are retried like queries: commands without a session
+//! (`QueryKind::Loose`), and `Identify` requests, which ask a replica for its group's identity.
 
 use super::readers::ReplicaChoice;
 use super::request_number::RequestNumber;
@@ -23,6 +23,9 @@ use margay_wire::client::{
 };
 
 /// Where a query can be sent at the moment, or why it cannot be sent.
+///
+/// `On` holds the connection, the session's number on that connection, and the highest log index that the session has
+/// seen.
 enum Route {
     On(ConnectionId, Attachment, Index),
     /// The query must wait, for example for a connection.
@@ -108,8 +111,8 @@ impl Protocol {
             return;
         };
         let (kind, group, session) = (query.kind, query.group, query.session);
-        // An older server would close the connection on a frame that it does not know. So such a request is refused
-        // here, or is sent as a query that the server knows.
+        // An older server would close the connection on a frame that it does not know. So such a request is either
+        // refused here (`None`), or sent as an ordinary query.
         let level = match kind {
             QueryKind::Loose if !has_events => None,
             QueryKind::Identify(_) if !has_readers => None,
@@ -205,6 +208,7 @@ impl Protocol {
         }
     }
 
+    /// Routes a query without a session to the presumed leader of its group.
     fn route_sessionless(&mut self, group: GroupId, slot: u32) -> Route {
         let Some(node) = self.router.target(group) else {
             return Route::NoGroup;
@@ -215,8 +219,8 @@ impl Protocol {
 
     /// Lets a query wait for a map that contains its group.
     ///
-    /// The client requests such a map at intervals, and not as soon as the previous map has arrived. Otherwise a
-    /// request would always be in flight, and callers could never tell that the map is up to date.
+    /// The client requests such a map only at intervals. If it asked again as soon as a map arrived, a request would
+    /// always be in flight, and callers that wait for the map to be up to date would wait forever.
     fn await_group(&mut self, key: QueryKey) {
         self.queries.waiting.push(key);
         if self.queries.map_again_at_ns > self.now_ns {
@@ -262,8 +266,9 @@ impl Protocol {
             .map_or(Route::Wait, Route::sessionless)
     }
 
-    /// Returns the leader if the query should go to a follower instead. Returns `None` once all other members have
-    /// refused or are unreachable.
+    /// Returns the leader if it must not get the query, because the query should go to a follower. The leader is no
+    /// longer excluded once no follower is reachable, or the query has failed as many times (`tried`) as there are
+    /// followers.
     fn excluded_leader(&self, group: GroupId, read_from: ReadFrom, tried: usize) -> Option<NodeId> {
         let leader = match read_from {
             ReadFrom::Followers => self.router.leader(group)?,

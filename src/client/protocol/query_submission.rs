@@ -1,5 +1,5 @@
-//! Accepts queries from the application. Commands without a session and `Identify` requests enter here too, because
-//! they are retried and completed like queries.
+//! Accepts queries from the application. Two other kinds of request enter here too, because they are retried and
+//! completed like queries: commands without a session, and requests for a group's identity.
 
 use super::Protocol;
 use crate::protocol::keys::QueryKey;

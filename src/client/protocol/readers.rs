@@ -16,15 +16,18 @@ use margay_types::{GroupId, NodeId, Rules, SequenceNumber};
 use margay_wire::client::{self, Answer, Response};
 use margay_wire::{Code, WireError};
 
-/// How long the first queries of a session wait for its read replica, before they go to the leader.
+/// How long the first queries of a session wait for its read replica, before they go to the leader. The code calls this
+/// wait the *hold*.
 const HOLD_NS: u64 = 500_000_000;
 
 /// How long a session waits for the next event from its read replica, once it knows that more events exist. After that,
 /// it leaves the replica.
 const EVENT_TIMEOUT_NS: u64 = 500_000_000;
 
-/// How long a session avoids a read replica that it had to leave. Also the limit of the backoff between two attempts to
-/// find a replica, unless `retry_ns_max` is greater.
+/// How long a session avoids a read replica that it had to leave.
+///
+/// The backoff between two attempts to find a replica also grows up to this time, or up to `retry_ns_max` if that is
+/// greater.
 const AVOID_NS: u64 = 1_000_000_000;
 
 /// A replica answers `NotReady` until it has applied the entry that opened the session. After this many failed
@@ -47,6 +50,7 @@ impl Protocol {
         Some(self.sessions.get(key)?.reader()?.node)
     }
 
+    /// Returns the session's state for finding and using a read replica, or `None` if it always reads from the leader.
     fn reading(&mut self, key: SessionKey) -> Option<&mut ReadBinding> {
         self.sessions.get_mut(key)?.reading.as_deref_mut()
     }
@@ -156,6 +160,7 @@ impl Protocol {
         }
     }
 
+    /// Ends the wait of the session's first queries for a read replica, and sends them.
     pub(super) fn end_hold(&mut self, key: SessionKey) {
         if let Some(reading) = self.reading(key) {
             reading.holds_until_ns = 0;
@@ -163,8 +168,11 @@ impl Protocol {
         }
     }
 
-    /// Chooses a member of the group according to `at`, and dials the candidates. The nodes in `passed` are excluded.
-    /// `turn` selects the first candidate. `slot` selects one of the parallel connections to a shard.
+    /// Chooses a member of the group according to `at`, and dials the candidates.
+    ///
+    /// * `slot` selects one of the parallel connections to a shard.
+    /// * `turn` selects the first candidate.
+    /// * `passed` lists the nodes that must not be chosen.
     pub(super) fn choose_replica(
         &mut self,
         at: ReadAt,
@@ -274,8 +282,11 @@ impl Protocol {
         Ok(())
     }
 
-    /// Records that the session has events up to `number`, as some answer has shown. Sets a timer if the read replica
-    /// has not sent them yet. A stopped or stuck replica reports nothing, so this timer is how the client detects it.
+    /// Records that the session's events up to `number` exist, as some answer has shown. A `number` of 0 only rechecks
+    /// the earlier records.
+    ///
+    /// If the read replica has not sent these events yet, sets a timer. A stopped or stuck replica reports nothing, so
+    /// this timer is how the client detects it.
     pub(super) fn expect_events(&mut self, key: SessionKey, number: u64) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;

@@ -1,16 +1,14 @@
 //! Renews sessions, so that the application knows whether a session is certainly still open.
 //!
 //! A deposed leader still answers keep-alives, so they prove nothing. A *renewal* is a keep-alive that the leader
-//! confirms only after a log entry has refreshed the session. A session without a recent confirmation is *suspended*,
-//! which means that it may expire at any moment:
+//! confirms only after a log entry has refreshed the session.
 //!
-//! ```text
-//!   open ── no request sent in the last 9/10 of the timeout is confirmed ──> suspended ── confirmation ──> open
-//! ```
+//! A confirmation is valid for 9/10 of the session timeout. That time counts from when the request was *sent*, because
+//! its answer may have been delayed anywhere. Afterwards the session is *suspended* until the next confirmation, which
+//! means that it may expire at any moment.
 //!
-//! The time counts from when the request was *sent*, because its answer may have been delayed anywhere. The client does
-//! not conclude from a missing confirmation that the session has ended, because the group's clock stands still while
-//! the group has no leader.
+//! The client does not conclude from a missing confirmation that the session has ended. Sessions expire by the group's
+//! clock, which stands still while the group has no leader.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};

@@ -42,8 +42,8 @@ impl Protocol {
                 if !matches!(kind, QueryKind::Identify(_)) {
                     self.record_answer_index(group, response.head.index);
                 }
-                // To avoid the leader, the client must know it. Any member answers such a query without naming the
-                // leader, so the client looks it up in the cluster's map.
+                // The query should go to a follower, so the client must know which member is the leader. The answer
+                // does not say that, so the client may have to request the cluster's map.
                 if read_at == ReadAt::Follower
                     && self.router.claim_leader_lookup(group, response.head.term)
                 {
@@ -55,6 +55,9 @@ impl Protocol {
         }
     }
 
+    /// Handles the answer to a query of the session `owner`. The answer is held until the session's commands up to
+    /// `behind`, and its events up to `events`, have been delivered. If the answer comes from an older state than an
+    /// earlier answer, the query is repeated.
     fn on_session_answer(
         &mut self,
         key: QueryKey,
@@ -101,7 +104,7 @@ impl Protocol {
             return self.leave_reader(session);
         }
         // If the state machine has stopped, a query is retried, but a command without a session (`Loose`) is not. That
-        // command may have stopped the machine, and each copy of it in the log would have to be skipped.
+        // command may itself have stopped the machine, and a retry could add another copy of it to the log.
         let is_transient = match refusal.code() == Code::StoppedMachine {
             true => self
                 .queries
@@ -134,8 +137,9 @@ impl Protocol {
         } else if refusal.code() == Code::UnknownGroup {
             self.on_group_absent(group, node);
         }
-        // The replica may be waiting for an index that a consistency token requires. That index is never reached if a
-        // forced recovery has discarded it, which a newer map of the cluster would show.
+        // The application may have required a minimum log index (`token_floors`), for which the replica is waiting. If
+        // a forced recovery of the group has discarded that entry, the wait may never end. A newer map of the cluster
+        // would show such a recovery.
         if refusal.code() == Code::NotReady && self.token_floors.contains_key(&group) {
             self.want_map();
         }

@@ -75,6 +75,7 @@ impl RequestNumber {
         }
     }
 
+    /// Returns a number whose other fields are all zero, for a request that belongs to no single session or query.
     pub(crate) const fn plain(kind: RequestKind) -> Self {
         Self {
             kind,
@@ -93,6 +94,8 @@ impl RequestNumber {
             | self.sequence & SEQUENCE_MASK
     }
 
+    /// Returns the number for a query. The bits of `generation` are spread over the generation, epoch and sequence
+    /// fields.
     pub(crate) const fn of_query(slot: u32, generation: u32) -> Self {
         let [_, epoch, _, _] = generation.to_le_bytes();
         Self {

@@ -86,14 +86,16 @@ impl Protocol {
         }
     }
 
+    /// Checks how long a connection has been silent. After `PROBE_AFTER_NS`, asks other nodes whether there is a new
+    /// leader. After `silence_ns`, closes the connection.
     fn on_silence_timer(&mut self, connection: ConnectionId, fires_ns: u64) {
         let (now_ns, silence_ns) = (self.now_ns, self.options.silence_ns);
         let Some(link) = self.link_mut(connection) else {
             return;
         };
         if now_ns - fires_ns > silence_ns / 2 && link.silent_since_ns.is_some() {
-            // This timer is late, for example because the process was stopped. Bytes that arrived meanwhile have not
-            // been read yet, so the silence is measured from now on.
+            // This timer is late, for example because the process was stopped. Bytes that arrived meanwhile may not
+            // have been read yet, so the silence is measured from now on.
             link.silent_since_ns = Some(now_ns);
         }
         let Some(asked_at_ns) = link.silent_since_ns else {
@@ -109,6 +111,7 @@ impl Protocol {
             }
             return;
         };
+        // `asked_at_ns` is the start of the silence, whether or not a request was sent at that moment.
         let silent_ns = now_ns - asked_at_ns;
         if silent_ns >= silence_ns {
             return self.hang_up(connection, "no answer for too long");
@@ -124,11 +127,14 @@ impl Protocol {
         ));
     }
 
-    /// Returns whether a map request, a query or a session's bind request waits for an answer on this connection.
+    /// Returns whether a map request, a query or a session's bind request (to open or attach the session) waits for an
+    /// answer on this connection.
     ///
-    /// A write starts the silence timer, but there may be no further write to such a connection. So the timer must keep
-    /// running. Bound sessions do not count, because their keep-alives are writes.
+    /// Received bytes end a connection's silence, and normally only the next send starts to measure it again. If one of
+    /// these answers is still missing, no send may follow, so the caller restarts the measurement itself. Sessions that
+    /// are already attached need no such help, because their keep-alives restart it.
     fn is_awaited(&self, connection: ConnectionId) -> bool {
+        // Whether the session waits for the answer to its bind request on this connection.
         let is_asked = |key| {
             let session = self.sessions.get(key);
             session.is_some_and(|session| session.binding == Binding::Asked(connection))
@@ -177,8 +183,8 @@ impl Protocol {
         self.timers.insert((due_ns, Timer::KeepAlive(connection)));
         let number = RequestNumber::plain(RequestKind::KeepAlive).pack();
         self.write(connection, |out| {
-            // Sessions that only receive answers and events here need to know that the node still responds, so send an
-            // empty keep-alive.
+            // If sessions use this connection only for reading (`link.readers`), `items` is empty. Send a keep-alive
+            // anyway, to check that the node responds.
             if items.is_empty() {
                 KeepAlive::write(out, number, core::iter::empty());
             }

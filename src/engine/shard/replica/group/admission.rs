@@ -48,7 +48,8 @@ fn is_queue_full(
 const SMALL_CACHE_DIVISOR: u64 = 64;
 
 impl Leader<'_> {
-    /// Checks that the leader has the disk space, memory and queue capacity for one more command from a client.
+    /// Checks that the leader has the disk space, memory and queue capacity for one more command from a client. Also
+    /// updates the rate limits and the retry delay, so call it only once per command.
     #[inline(always)]
     pub(crate) fn admit<S: Environment>(
         &mut self,
@@ -147,8 +148,9 @@ impl Leader<'_> {
         self.admit_if(context, has_space)
     }
 
-    /// Checks that there is capacity for one more entry that may use the log's reserve, which is the space that
-    /// ordinary entries must leave free. Used for the commands to the cluster's metadata group that set `IS_UPKEEP`.
+    /// Checks that there is capacity for one more entry that may use the log's reserve. The reserve is the space that
+    /// ordinary entries must leave free. Used for those commands to the cluster's metadata group whose type sets the
+    /// constant `IS_UPKEEP`.
     pub(crate) fn admit_with_reserve<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -160,6 +162,7 @@ impl Leader<'_> {
         self.admit_if(context, has_space)
     }
 
+    /// Admits an entry if `has_space` is true and not too many entries are unapplied.
     fn admit_if<S: Environment>(
         &self,
         context: &ShardContext<S>,

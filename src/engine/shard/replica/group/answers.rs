@@ -170,6 +170,7 @@ impl Leader<'_> {
         }
     }
 
+    /// Binds a newly opened session to the requester's connection, and responds to the request that opened it.
     fn attach_opened<S: Environment>(
         &self,
         context: &mut ShardContext<S>,

@@ -3,9 +3,9 @@
 //! Applying an entry only computes its results. An answer is sent only if a request is waiting for it in this process.
 //! So followers answer no commands, and neither does a replay after a restart.
 //!
-//! A slow machine must not delay the shard's heartbeats. So each *turn* (one iteration of the shard's event loop) has a
-//! budget of bytes and time for applying, and the remaining entries wait for the next turn. A machine may also pause in
-//! the middle of an entry, and continue it later.
+//! A slow state machine must not delay the shard's heartbeats. So `budget` limits the bytes and the time for applying
+//! in each *turn* (one iteration of the shard's event loop). The remaining entries are applied later. A machine may
+//! also pause in the middle of an entry, and continue it later.
 //!
 //! The machine runs inside a `Host`, which adds sessions and timers. Entries that are no longer cached in memory are
 //! read from disk in the background. Each such read needs a *read slot*, because a shard limits its concurrent reads.
@@ -34,7 +34,7 @@ pub(super) enum LoadState {
     /// Committed entries are being read from disk, or the read waits for a read slot. Applying continues when they
     /// arrive.
     Loading,
-    /// Applying is paused until the node has free memory again.
+    /// Applying is paused because memory is short, on the node or for this group. `resume_applying` ends the pause.
     Paused,
     /// The machine was restored from a checkpoint, and must first get back its *kept entries*: the log entries that it
     /// keeps as part of its state.
@@ -42,8 +42,8 @@ pub(super) enum LoadState {
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Starts a background read of the entries from `first` to `last`, or of as many as one group may apply in a turn.
-    /// The caller must already hold a read slot.
+    /// Starts a background read of the entries from `first` to `last`, limited by `APPLY_BYTES_PER_TURN`. The caller
+    /// must already hold a read slot.
     pub(crate) fn load(
         &mut self,
         (group, replica): (GroupId, ReplicaNumber),
@@ -106,6 +106,7 @@ impl Group {
         }
     }
 
+    /// Applies the next batch of committed entries, or starts to read it from disk.
     fn apply_some<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(loaded) = self.machine.loaded.take() {
             return self.apply_loaded(context, loaded);
@@ -130,6 +131,7 @@ impl Group {
         }
     }
 
+    /// Starts to read committed entries from disk, or queues the group for a read slot.
     fn load_committed<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -201,8 +203,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Applies entries that were read from disk, starting at the byte offset `from`. Entries for which the turn has no
-    /// budget left are saved for the next turn.
+    /// Applies entries that were read from disk, starting at the byte offset `from`. Entries that cannot be applied yet
+    /// are saved for a later call.
     fn apply_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -309,8 +311,8 @@ impl Group {
     }
 
     /// Stops or restarts the leader's *log time*, the clock that sessions and timers run on. The clock is stopped while
-    /// the machine is paused inside an entry. It is also stopped while the machine works through a backlog after a
-    /// restart or an election. Otherwise leases and sessions could expire because of that delay.
+    /// the machine is paused inside an entry, or works through a backlog after a restart or an election. Otherwise
+    /// leases and sessions could expire because of that delay.
     #[cold]
     pub(super) fn sync_log_clock<S: Environment>(&mut self, context: &ShardContext<S>) {
         let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
@@ -343,9 +345,9 @@ impl Group {
                 self.note_members(context, at.index, &configuration);
                 self.machine.applied_configuration = (at.index, configuration);
             }
-            // This entry makes the machine skip a callback that failed in an earlier entry. Request a checkpoint, so
-            // that the earlier entry need not be replayed. A corrected binary would run the callback during such a
-            // replay.
+            // An operator can make the machine skip a callback that failed in an earlier entry, and this entry records
+            // that. Request a checkpoint, so that the earlier entry need not be replayed. A corrected binary would run
+            // the callback during such a replay.
             EntryKind::Skip => self.machine.triggers.on_skip(),
             // A command only postpones the expiry of its session, so session housekeeping does not need to be
             // rescheduled.

@@ -22,11 +22,12 @@ pub(super) enum Backlog {
     None,
     /// The machine was just created or restored from a checkpoint, and the log has later entries.
     Replay(Index),
-    /// The replica has just been elected leader.
+    /// The replica has just been elected leader, and must apply its log as it was at the election.
     Term(Index),
 }
 
 impl Backlog {
+    /// Extends the backlog to `term_start`, the end of the log at the election. A replay still counts as a replay.
     pub(super) const fn on_elected(&mut self, term_start: Index) {
         *self = match self {
             Self::Replay(_) => Self::Replay(term_start),
@@ -57,9 +58,9 @@ impl Group {
         matches!(self.machine.backlog, Backlog::Replay(_)) && self.is_applying_backlog()
     }
 
-    /// Called after each round of applying. Clears the backlog once its last entry is applied. On a follower, the
-    /// backlog also lasts while the machine is far behind the commit index, because more entries may have arrived
-    /// meanwhile.
+    /// Called after each round of applying while there is a backlog. Clears the backlog once its last entry is applied.
+    /// On a follower, the backlog also lasts while the machine is far behind the commit index, because more entries may
+    /// have arrived meanwhile.
     #[cold]
     pub(super) fn update_backlog<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Backlog::Replay(end) | Backlog::Term(end) = self.machine.backlog
@@ -74,9 +75,8 @@ impl Group {
     /// Keeps leadership away from this replica while it replays its log, or while its shard rewrites a damaged log
     /// segment. Called by periodic housekeeping.
     ///
-    /// A follower sends its leader the report that normally announces a rebuild of its machine, so that the leader
-    /// prefers other successors. A leader that is replaying tries to transfer its leadership to a member that can
-    /// serve.
+    /// A follower reports to its leader that its machine is being rebuilt, even if it is not. The leader then prefers
+    /// other successors. A leader that is replaying tries to transfer its leadership to a member that can serve.
     pub(super) fn avoid_leading<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_rewriting = context.log.has_damaged_segments() && self.machine.state.is_running();
         if !(self.is_replaying() || is_rewriting) || context.versions.rules() < Rules::KEEPING {
@@ -102,6 +102,7 @@ impl Group {
         member.applies && state.is_some_and(|it| !it.kept.is_rebuilding(member.number, now_ns))
     }
 
+    /// Returns a message for operators if the machine is replaying the log.
     pub(crate) fn replay_notice(&self) -> Option<Notice> {
         self.is_replaying().then(|| Notice {
             code: Code::MemberBehind,

@@ -1,33 +1,35 @@
-//! Limits the time and the bytes that the state machines of a shard may spend on applying entries in one *turn* (one
-//! iteration of the shard's event loop).
+//! Limits the time and the bytes that the state machines of a shard may spend on applying entries in one go.
 //!
-//! The same thread sends the heartbeats of all its groups, so without a limit a slow machine could cause elections.
-//! This file also measures how long the thread was kept off the CPU, so that a machine is not reported as slow because
-//! of that.
+//! The shard's thread also sends the heartbeats of all its groups, so without a limit a slow state machine could cause
+//! elections. Each *turn* (one iteration of the shard's event loop) gets two budgets, one after the other. The first is
+//! for handling the results of background tasks, and the second is for the rest of the turn.
+//!
+//! This file also measures how long the thread was kept off the CPU. `slow_machine` subtracts that time from the
+//! duration of an entry before it reports the state machine as slow.
 
 use crate::limits::SHARD_APPLY_BYTES_PER_TURN;
 use crate::shard::parts::Clock;
 use crate::shard::parts::links::clock::ThreadTime;
 use crate::shard::replica::slow_machine::SLOW_APPLY_NS;
 
-/// The time that all machines of a shard together may spend on applying in one turn. It is short because heartbeats,
-/// which are sent every 60 ms by default, must be on time.
+/// The time in one budget, shared by all state machines of a shard. It is short because heartbeats, which are sent
+/// every 60 ms by default, must be on time.
 /// Test: `a_turn_ends_in_time_however_long_commands_take`.
 const APPLY_NS_PER_TURN: u64 = 2_000_000;
 
-/// The remaining budget of the current turn for applying entries and answering queries.
+/// The remainder of the current budget for applying entries and answering queries.
 #[derive(Debug)]
 pub(crate) struct ApplyBudget {
-    /// The time that machines may still use, in nanoseconds.
+    /// The time that state machines may still use, in nanoseconds.
     pub(super) ns_left: u64,
-    /// The bytes of entries that machines may still apply.
+    /// The bytes of entries that state machines may still apply.
     pub(super) bytes_left: usize,
     /// The total time that the thread had spent waiting for a CPU, according to the kernel, at the last measurement.
     waited_ns: u64,
-    /// The time at which `waited_ns` was measured.
+    /// A timestamp, not a duration: the clock time at which `waited_ns` was measured.
     pub(super) measured_ns: u64,
-    /// The thread's CPU time (if available), and the clock time at which it was read. `renew` clears it, because the
-    /// thread sleeps between turns.
+    /// The latest sample of the thread's CPU time. It consists of that CPU time (if available) and the clock time at
+    /// which it was read. `renew` clears the sample, because the thread sleeps between turns.
     thread: Option<(Option<ThreadTime>, u64)>,
 }
 
@@ -44,15 +46,15 @@ impl Default for ApplyBudget {
 }
 
 impl ApplyBudget {
-    /// Refills the budget for a new turn.
+    /// Refills the budget. Called at the start of a turn, and again after the results of background tasks are handled.
     pub(crate) fn renew(&mut self) {
         self.bytes_left = SHARD_APPLY_BYTES_PER_TURN;
         self.ns_left = APPLY_NS_PER_TURN;
         self.thread = None;
     }
 
-    /// Deducts the time and the bytes of some work of a machine. When the time is used up, the byte budget drops to
-    /// zero too.
+    /// Deducts the time and the bytes of some work of a state machine. When the time is used up, the byte budget drops
+    /// to zero too.
     pub(crate) fn spend(&mut self, took_ns: u64, bytes: usize) {
         self.ns_left = self.ns_left.saturating_sub(took_ns);
         self.bytes_left = match self.ns_left {
@@ -61,7 +63,7 @@ impl ApplyBudget {
         };
     }
 
-    /// Returns whether the budget is used up, so that no more entries may be applied in this turn.
+    /// Returns whether the budget is used up, so that no more entries may be applied until it is renewed.
     pub(crate) fn is_spent(&self) -> bool {
         self.bytes_left == 0
     }
@@ -69,7 +71,8 @@ impl ApplyBudget {
     /// Prepares to measure how long entries take to apply. Returns the start time for the first entry.
     pub(super) fn begin_timing(&mut self, clock: &impl Clock) -> u64 {
         let now_ns = clock.now_ns();
-        // Discard CPU waits from long ago, so that they are not subtracted from the duration of a slow entry.
+        // A slow entry's duration is reduced by the CPU waits since the last measurement. If that measurement is old,
+        // measure again, so that earlier waits do not excuse this entry.
         if now_ns - self.measured_ns >= SLOW_APPLY_NS {
             self.take_waited_ns(clock);
             return self.measured_ns;
@@ -94,8 +97,9 @@ impl ApplyBudget {
         waited_ns.max(lost_ns.unwrap_or(0))
     }
 
-    /// Reads the thread's CPU time, and returns the time after that read. The thread is often preempted in the system
-    /// call, and the next entry must not be charged for that delay.
+    /// Stores a sample of the thread's CPU time in `thread`. Returns the *clock* time after the sample was taken, not
+    /// the CPU time. The thread is often preempted in the system call, and the next entry must not be charged for that
+    /// delay.
     fn read_thread_time(&mut self, clock: &impl Clock) -> u64 {
         let (thread, now_ns) = (clock.thread_time(), clock.now_ns());
         self.thread = Some((thread, now_ns));

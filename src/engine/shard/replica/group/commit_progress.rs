@@ -39,10 +39,12 @@ impl CommitProgress {
         match_index < self.before && (match_index > Index::ZERO || self.has_checked)
     }
 
+    /// Returns whether the checks have found the group stalled, and the commit index `commit` has not moved since.
     pub(super) fn is_stalled_at(&self, commit: Index) -> bool {
         self.stalled_checks >= STALLED_CHECKS && commit == self.last
     }
 
+    /// Performs one check, given the current commit index and the index of the last entry in the log.
     pub(super) fn note_commit(&mut self, commit: Index, last_entry: Index) {
         self.stalled_checks = match commit == self.last && commit < last_entry {
             true => self.stalled_checks.saturating_add(1),

@@ -75,8 +75,11 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Notifies the Raft core that `member` is reachable. The core needs to know that in two cases: while this replica
-    /// is the leader, and while it is still asking the other members what they remember about it.
+    /// Notifies the Raft core that `member` is reachable. The core needs to know that in two cases:
+    ///
+    /// * This replica is the leader.
+    /// * This replica is still asking the other members what they remember about it, in order to detect a rollback of
+    ///   its own disk.
     pub(crate) fn on_connected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

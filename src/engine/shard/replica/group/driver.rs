@@ -28,8 +28,8 @@ use smallvec::SmallVec;
 /// Test: `large_commands_wait_for_no_write`.
 const DEFERRED_BYTES_MAX: usize = 64 << 10;
 
-/// Entries that were looked up in the log's cache for an append to one member. They are reused if the next member needs
-/// the same range.
+/// Entries that were looked up in the log's cache for an append to one member. The entries are reused if the next
+/// member needs the same range.
 struct BorrowedEntries {
     /// The arguments of the lookup: the first index, the last index, and the maximum size in bytes.
     range: (Index, Index, usize),
@@ -120,7 +120,7 @@ impl Group {
     }
 
     /// Skips the ticks before `tick`, so that they do not count towards the core's election or heartbeat timeout.
-    /// Called when the replica starts, and when it wakes from quiescence.
+    /// Called when the replica starts, and when it wakes from quiescence (see `on_alarm`).
     pub(crate) fn count_ticks_from(&mut self, tick: u64) {
         let quiescent_ticks = tick.saturating_sub(self.counted_tick);
         self.replica
@@ -223,8 +223,9 @@ impl Group {
     /// Sends the messages that the inputs of this turn have made possible, and sets the alarm. Called at the end of the
     /// turn.
     ///
-    /// If the new entries have to wait for the local disk anyway, sending may be deferred, so that entries of the same
-    /// write share one append. A follower could not begin its write any sooner than the leader.
+    /// If the new entries have to wait for the local disk anyway, sending may be deferred. The entries of one disk
+    /// write then share one append. This costs little, because a follower could not begin its write any sooner than the
+    /// leader.
     pub(crate) fn flush<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         let is_small = |bytes| bytes < DEFERRED_BYTES_MAX;
@@ -368,6 +369,7 @@ impl Group {
         }
     }
 
+    /// Appends the `received` records with the indexes from `first` to `last` to the log.
     #[inline(never)]
     fn store_received<S: Environment>(
         &mut self,

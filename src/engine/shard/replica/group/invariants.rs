@@ -6,6 +6,7 @@ use crate::shard::replica::group::applying::LoadState;
 use crate::shard::replica::{Group, ShardContext};
 
 impl Group {
+    /// Panics if an invariant of this replica does not hold.
     pub(crate) fn check<S: Environment>(&self, context: &ShardContext<S>) {
         self.replica.check();
         self.machine.host.check();

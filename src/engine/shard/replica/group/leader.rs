@@ -1,10 +1,10 @@
 //! Holds the state that only a leader has, and provides [`Leader`], the view through which leader-only code accesses a
 //! group.
 //!
-//! A replica can lose its leadership with any input to the Raft core, so code that checks the role once could go on to
-//! act as a leader when it no longer is. The types prevent this. Code that a follower must not reach is a method of
-//! `Leader`, and this view cannot pass inputs to the core. So the replica stays the leader while the view exists. After
-//! passing an input, the caller has to obtain a new view from the `Group`:
+//! A replica can lose its leadership with any input to the Raft core. So code that checks the role once could go on to
+//! act as a leader when it no longer is. To prevent this, most leader-only code is a method of `Leader`. This view can
+//! propose entries, but cannot pass other inputs to the core. So the replica stays the leader while the view exists.
+//! After passing an input, the caller has to obtain a new view from the `Group`:
 //!
 //! ```text
 //!   as_leader         a Leader, or None
@@ -56,10 +56,12 @@ pub(crate) struct Leader<'a> {
     pub(crate) state: &'a mut LeaderState,
     pub(crate) replica: LeadingCore<'a>,
     pub(crate) machine: &'a mut MachineInstance,
+    /// The bookkeeping for the log entries that the machine keeps as part of its state.
     pub(crate) kept: &'a KeptEntries,
     pub(crate) checkpoints: &'a Checkpoints,
     pub(crate) identity: &'a Identity,
     members: &'a Members,
+    /// Which other nodes are known to mean the same group by this id.
     stamps: &'a PeerStamps,
     pub(super) tail: &'a mut LogTail,
     pub(super) listeners: &'a mut Listeners,
@@ -119,17 +121,19 @@ pub(crate) struct LeaderState {
     /// The index of the last refresh entry. It is tracked separately from `housekeeping`, so that frequent refreshes do
     /// not delay a checkpoint.
     pub(super) refresh: Index,
-    /// The log time at which this leader began to serve sessions. Set only if that was long after the first entry of
-    /// its term. The time in between does not count towards the expiry of sessions.
+    /// The log time at which this leader began to serve sessions. Set only if that was long after it appended the first
+    /// entry of its term. This delay does not count towards the expiry of sessions.
     pub(super) serving_since: Option<LogTime>,
     /// The log time before which this leader expires no session.
     pub(super) expires_from: LogTime,
+    /// The waiting requests for proof that a session is still alive.
     pub(super) renewals: Renewals,
-    /// The last commit index that was announced early, ahead of the next heartbeat. It is announced to the followers at
-    /// which sessions listen for events.
+    /// The last commit index that was announced ahead of the next heartbeat. Such an announcement goes to the followers
+    /// from which clients receive events.
     pub(super) notified_commit: Index,
     /// Earlier samples of the commit index, which reveal lagging members and stalled commits.
     commit_progress: CommitProgress,
+    /// The rate-limited transfers of entries to followers that are behind.
     pub(crate) catch_ups: CatchUps,
     /// The transfers of this leader's checkpoint to members.
     pub(crate) streams: OutgoingStreams,
@@ -137,9 +141,12 @@ pub(crate) struct LeaderState {
     pub(crate) kept: KeptProgress,
     /// The hashes of results that members have reported, which reveal a diverged machine.
     pub(crate) chains: ChainReports,
+    /// This leader's record of the entries that tell the machine to skip a failed callback.
     pub(crate) skips: AppendedSkips,
     pub(crate) reconfiguration: Reconfiguration,
+    /// The start times of recent rounds of heartbeats, from which the lease is computed.
     pub(super) round_starts: RoundStarts,
+    /// Rations the entries that free space during a shortage of disk space or memory.
     pub(super) cleanup_budget: CleanupBudget,
 }
 
@@ -399,7 +406,8 @@ impl Leader<'_> {
         stamped
     }
 
-    /// Samples the commit index. Members that still lack this index at the next call count as behind from then on.
+    /// Samples the commit index. Members whose logs still lack this index at the next call count as behind from then
+    /// on.
     pub(crate) fn note_commit(&mut self) {
         self.state
             .commit_progress

@@ -1,20 +1,23 @@
 //! Computes when a leader's lease ends. During its lease, a leader can answer `BoundedLinearizable` queries without
 //! contacting a quorum.
 //!
-//! The leader numbers its heartbeats and appends in *rounds*. A follower that confirms a round does not vote or
-//! campaign for one election timeout. The Raft core knows which rounds a quorum has confirmed, but has no clock. So
-//! this file records when each round started, and the lease counts from that time:
+//! The leader numbers its heartbeats and appends in *rounds*. A follower that confirms a round neither votes nor
+//! campaigns until an election timeout has passed. The Raft core knows which rounds a quorum has confirmed, but has no
+//! clock. So this file records when each round started, and the lease counts from that time:
 //!
 //! ```text
 //!   leader     round starts ───────────────── lease ─────────────────┤ margin for clock drift
 //!   follower        └──> receives it, and does not vote for one election timeout ──┤
 //! ```
 //!
-//! Two rules keep the lease safe. A start time is taken before the round is sent, so it can be too early but never too
-//! late. And a lease is checked against a fresh reading of the clock after the query has arrived, so a process that was
-//! suspended finds its lease expired.
+//! Two rules keep the lease safe:
 //!
-//! Recording begins with the first query of a term that could use a lease, so groups without such queries pay nothing.
+//! * A start time is taken before the round is sent, so it can be too early but never too late.
+//! * A lease is checked against a fresh reading of the clock after the query has arrived. So a process that was
+//!   suspended for too long finds its lease expired.
+//!
+//! Recording begins with the first query of a term that could use a lease, so groups without such queries record
+//! nothing.
 
 use crate::limits::{LEASE_PERCENT, TICK_NS};
 use crate::shard::parts::{Clock, Environment};
@@ -68,8 +71,8 @@ impl RoundStarts {
 }
 
 impl Group {
-    /// Returns the index that a linearizable read must reflect, if this replica is a leader with a valid lease. Must be
-    /// called after the request has arrived.
+    /// Returns the index that a linearizable read must reflect, if this replica is a leader with a valid lease. Also
+    /// records a start time for the next round. Must be called after the request has arrived.
     pub(super) fn index_by_lease<S: Environment>(
         &mut self,
         context: &ShardContext<S>,

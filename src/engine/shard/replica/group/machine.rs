@@ -1,8 +1,8 @@
 //! Holds one instance of a group's state machine, and handles its replacement and its failure.
 //!
-//! A replica gets a new instance when it installs the state of another member, or reloads its own checkpoint. Data
-//! about the old instance would be wrong for the new instance. Such data belongs in [`MachineInstance`], where it is
-//! replaced as a whole, so that no code has to remember to reset it.
+//! A replica gets a new instance when, for example, it installs the state of another member or reloads its own
+//! checkpoint. Some bookkeeping is valid for only one instance. It belongs in [`MachineInstance`], which is replaced as
+//! a whole, so that no code has to remember to reset it.
 //!
 //! The machine runs inside a `Host`, which adds sessions, timers and events.
 
@@ -29,17 +29,21 @@ use margay_wire::refusal::Refusal;
 /// The order of the fields is the memory layout. The fields that every command needs come first.
 #[repr(C)]
 pub(crate) struct MachineInstance {
-    /// Whether a change may have moved the next session refresh, session expiry or timer to an earlier time, so that
-    /// housekeeping must be rescheduled.
+    /// Whether the next session refresh, session expiry or timer may have become due sooner. If so, that work must be
+    /// rescheduled.
     pub(super) are_sessions_dirty: bool,
+    /// The conditions that make the next checkpoint due.
     pub(crate) triggers: CheckpointTriggers,
+    /// Whether the machine is running, and if not, why. The machine's data is in `host`.
     pub(crate) state: MachineState,
+    /// The entries that the machine must apply before it can serve clients.
     pub(super) backlog: Backlog,
     /// Committed entries that were read from disk, and the byte offset of the first entry that is not applied yet.
     pub(super) loaded: Option<(Vec<u8>, usize)>,
     pub(crate) host: Host,
     /// The last applied configuration and its log index. A checkpoint of the current state contains this configuration.
     pub(crate) applied_configuration: (Index, Configuration),
+    /// The state for reporting a hash of the machine's results, which reveals a diverged machine.
     pub(crate) chain: OwnChain,
     /// Statistics of the entries that took too long to apply.
     pub(crate) slow: SlowEntries,

@@ -32,12 +32,13 @@ pub(crate) enum MachineState {
     Unloaded(Box<Stopped>),
     /// Some of the machine's kept entries are missing, and no member has supplied them.
     EntriesLost(Box<Stopped>),
+    /// The machine has stopped for another reason, such as an entry that it could not apply.
     Failed(Box<Stopped>),
 }
 
 impl MachineState {
-    /// Chooses the variant that fits `stopped`. [`Stopped`] is part of the released API and has no variants for these
-    /// states, so they are derived from its contents.
+    /// Chooses the variant that fits `stopped`. [`Stopped`] is part of the released API and does not name these states,
+    /// so they are derived from its contents. The result is never `Running` or `EntriesLost`.
     pub(crate) fn of(stopped: Stopped) -> Self {
         match Box::new(stopped) {
             it if it.awaits_state() => Self::AwaitingState(it),

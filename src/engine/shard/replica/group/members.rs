@@ -25,8 +25,8 @@ type MemberSlots<const COUNT: usize> = [(ReplicaNumber, NodeId); COUNT];
 pub(super) struct Members {
     inline: MemberSlots<INLINE_MAX>,
     overflow: Option<Box<MemberSlots<{ MEMBERS_MAX - INLINE_MAX }>>>,
-    /// The most recent sender that is not in this replica's configuration, and its node. Typically that is a member
-    /// which was added by an entry that this replica has not received yet.
+    /// The most recent sender that is not in this replica's configuration, and its node. Typically the sender is a new
+    /// member, and this replica has not received the entry that added it yet.
     unknown_sender: Option<(ReplicaNumber, NodeId)>,
 }
 
@@ -80,6 +80,7 @@ pub(crate) struct Routing<'a> {
     pub(super) group: GroupId,
     pub(super) replica: &'a Replica,
     pub(super) members: &'a Members,
+    /// Which other nodes are known to mean the same group by this id.
     pub(super) stamps: &'a PeerStamps,
 }
 
@@ -157,8 +158,8 @@ impl Group {
     /// * On `node`, the group id refers to the same group as here. Ids alone do not prove that; see `PeerStamps`.
     /// * If the sender is a known member, `node` is that member's node.
     ///
-    /// A replica that is behind may not know the sender yet. It then accepts the message, and remembers the sender's
-    /// node for the response.
+    /// This is not a pure check. A replica that is behind may not know the sender yet. It then accepts the message, and
+    /// stores the sender's node in `unknown_sender` for the response.
     pub(crate) fn accepts(&mut self, envelope: &Envelope, node: NodeId) -> bool {
         if envelope.to != self.replica.number() || !self.stamps.is_same(node) {
             return false;

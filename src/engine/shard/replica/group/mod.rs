@@ -86,19 +86,26 @@ pub(crate) use table::Groups;
 pub(crate) struct Group {
     id: GroupId,
     ready_flags: ReadyFlags,
+    /// Whether the group can apply entries, or what it is waiting for.
     load_state: LoadState,
+    /// Whether the group is already listed for periodic housekeeping.
     pub(super) next_visit: NextVisit,
     /// The last tick of the shard that the Raft core has processed.
     counted_tick: u64,
     /// The tick at which the shard must next let the Raft core process its ticks, or `u64::MAX` if no alarm is set.
     alarm_tick: u64,
+    /// Whether the group is idle and has stopped its heartbeats.
     pub(super) quiescence: Quiescence,
     /// The node of each member in the current configuration.
     members: Members,
+    /// Which other nodes are known to mean the same group by this id.
     pub(crate) stamps: PeerStamps,
+    /// The Raft core.
     pub(crate) replica: Replica,
+    /// The sessions that listen for events.
     listeners: Listeners,
     tail: LogTail,
+    /// The waiting queries.
     reads: Reads,
     /// The time at which the next session refresh, session expiry or timer is due, on the shard's `ObservedTime` clock.
     sessions_due_ns: u64,
@@ -106,15 +113,21 @@ pub(crate) struct Group {
     pub(crate) machine: MachineInstance,
     /// The leader's state. It is `None` unless this replica is the leader.
     leader: Option<LeaderState>,
+    /// How long this replica has led in place of the preferred leader.
     pub(super) tenure: Tenure,
     /// The last known boot id of each node that has a member. A different id shows that the node's process has
     /// restarted.
     peer_boot_ids: BTreeMap<NodeId, ProcessLife>,
     pub(crate) identity: Identity,
+    /// Counts recent entries that took longer to apply than they should.
     pub(super) overruns: Overruns,
+    /// The search for the entry that tells the machine to skip a failed callback.
     pub(super) skips: Skips,
+    /// The bookkeeping for the log entries that the machine keeps as part of its state.
     pub(super) kept: KeptEntries,
+    /// Decides which changes of this replica are reported to operators.
     pub(super) journal: GroupJournal,
+    /// The attempts to load the machine's state again after it was dropped from memory.
     pub(super) reload_state: ReloadState,
 }
 

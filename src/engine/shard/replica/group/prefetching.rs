@@ -81,7 +81,8 @@ impl Groups {
         }
     }
 
-    /// Returns the group, or `None` if it does not exist or the shard has too few groups to prefetch.
+    /// Returns the group if it is worth prefetching, because it is probably not in the CPU cache. Returns `None` if it
+    /// does not exist or the shard has too few groups.
     #[inline]
     fn cold_group(&self, id: GroupId) -> Option<&Group> {
         if self.len() < PREFETCH_GROUPS_MIN {

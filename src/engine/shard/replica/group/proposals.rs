@@ -95,6 +95,7 @@ impl Leader<'_> {
         Ok(())
     }
 
+    /// Compares `sequence` with the number that the leader expects next from `session`.
     #[inline(always)]
     fn classify_sequence(
         &mut self,
@@ -159,8 +160,8 @@ impl Leader<'_> {
     }
 
     /// Returns the kind of entry for a command. A machine may keep the entries of some operations as part of its state,
-    /// and these entries have a kind of their own. Such a command is refused while the group's version (its *rules*) is
-    /// too old, because some members might be unable to keep the entry.
+    /// and these entries have a kind of their own. Such a command is refused while the cluster version in force in the
+    /// group (its *rules*) is too old. Some members might then be unable to keep the entry.
     #[inline]
     fn kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
         let host = &self.machine.host;
@@ -286,6 +287,7 @@ impl Leader<'_> {
     }
 }
 
+/// Checks the size of a command, and decodes its header.
 #[inline(always)]
 fn header_of(payload: &[u8]) -> Result<CommandView<'_>, Refusal> {
     if payload.len() > COMMAND_BYTES_MAX {

@@ -220,8 +220,9 @@ impl Group {
         self.call_core(context, |core, effects| core.read(read, effects));
     }
 
-    /// Retries the requests for the cluster map that found no leader. They get the local map only at their deadline,
-    /// because a node that has just started knows no leader yet, and its map may be outdated.
+    /// Retries the requests for the cluster map that found no leader. A request gets the local map only at its
+    /// deadline. It is not answered sooner, because a node that has just started knows no leader yet, and its map may
+    /// be outdated.
     pub(super) fn retry_map_requests<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let waiting = std::mem::take(&mut self.reads.leaderless);
         if waiting.is_empty() {
@@ -237,7 +238,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Refuses all waiting queries, because the replica is shut down or its machine is replaced.
+    /// Refuses all waiting queries. Called when the replica is shut down or quarantined, and before its machine is
+    /// unloaded or reset to an earlier state.
     pub(crate) fn end_reads<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.reads.refuse_all(self.head(), context);
     }

@@ -74,6 +74,7 @@ impl Group {
         Ok(())
     }
 
+    /// Returns whether the machine has more than `READER_LAG_ENTRIES_MAX` entries to apply before it reaches `commit`.
     pub(super) fn is_far_behind(&self, commit: Index) -> bool {
         let applied = self.machine.host.applied_index();
         commit.number().saturating_sub(applied.number()) > READER_LAG_ENTRIES_MAX
@@ -84,7 +85,8 @@ impl Group {
         self.reads.leader_commit
     }
 
-    /// Records the leader's commit index, which may be beyond the end of the local log.
+    /// Records the leader's commit index, which may be beyond the end of the local log. If it is ahead of the local
+    /// commit index, schedules the step that applies entries and checks whether readers can still be served.
     pub(super) fn on_leader_commit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -61,6 +61,8 @@ impl PendingQuery {
         self.index.max(Index::new(later))
     }
 
+    /// Returns whether the machine has applied `index` and the session's commands up to `issued`. The deadline is not
+    /// considered.
     fn is_due(&self, host: &Host) -> bool {
         if host.applied_index() < self.index {
             return false;
@@ -146,8 +148,8 @@ impl Reads {
         (arrived_ns >= time_ns).then_some(index)
     }
 
-    /// Answers the queries whose conditions are met. Returns `false` if it stopped because the shard's time budget for
-    /// this iteration of the event loop is used up.
+    /// Answers the queries whose conditions are met. Returns `false` if it stopped because the shard's time budget (see
+    /// `budget`) is used up.
     pub(super) fn answer_ready<S: Environment>(
         &mut self,
         host: &Host,
@@ -228,6 +230,7 @@ impl Reads {
         self.refuse_until(u64::MAX, head, context);
     }
 
+    /// Refuses the queries whose deadline is at or before `until_ns`.
     fn refuse_until<S: Environment>(
         &mut self,
         until_ns: u64,
@@ -323,7 +326,7 @@ impl DeferredReads {
     }
 }
 
-/// Refuses a request. A request for the map is not refused, but gets the map from the local state.
+/// Refuses a request, unless it asks for the map. A request for the map gets the map from the local state.
 fn refuse<S: Environment>(
     context: &mut ShardContext<S>,
     to: Requester,

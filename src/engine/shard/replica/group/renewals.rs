@@ -1,8 +1,9 @@
 //! Answers *renewals*, the requests with which a client obtains proof that its session is still alive.
 //!
 //! The response to an ordinary keep-alive proves nothing, because a leader that has been deposed without noticing would
-//! send it too. A renewal is answered only after an applied entry has refreshed the session. That entry must have a
-//! later *log time* (the timestamp that the leader gives to entries) than the arrival of the request.
+//! send it too. A renewal is answered only after an applied entry has *refreshed* the session, which restarts its
+//! timeout. The leader appends *refresh entries* for this purpose. It stamps each entry with a *log time*, and the
+//! refreshing entry's log time must be later than the arrival of the renewal.
 //!
 //! Sessions expire by log time, which never runs faster than the leader's clock. So no leader can expire the session
 //! until a full timeout has passed since the client *sent* the renewal. The client must allow for clocks that run at
@@ -17,8 +18,8 @@ use margay_wire::refusal::Refusal;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-/// A renewal makes a refresh entry due, but no sooner than the session's timeout divided by this number after the
-/// previous refresh. So the renewals that arrive in that interval share one entry.
+/// A renewal makes a refresh entry due, but only after a minimum interval since the previous refresh. That interval is
+/// the session's timeout divided by this number. The renewals that arrive within it share one entry.
 const REFRESH_DIVISOR: u64 = 4;
 /// The divisor that replaces `REFRESH_DIVISOR` if the client marks its renewal as urgent.
 const URGENT_REFRESH_DIVISOR: u64 = 20;

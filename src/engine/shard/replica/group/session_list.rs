@@ -30,7 +30,7 @@ impl Leader<'_> {
     }
 
     /// Appends an entry that revokes a session on an operator's request. The operator gets the response when the entry
-    /// is applied.
+    /// is applied. Refuses the request if the group's cluster version is too old to support revocation.
     pub(crate) fn expire_session<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

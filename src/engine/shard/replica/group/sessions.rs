@@ -37,8 +37,8 @@ const NOT_READY: Refusal = Refusal::NotReady {
 const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
 
 /// The grace period in which a new leader expires no session, from `Rules::READERS` on. An election extends each
-/// session, but the total extension is limited. After several elections in a row, a client might otherwise have no time
-/// left to reach the new leader.
+/// session, but the total extension is limited. Without the grace period, a client might have no time left to reach the
+/// new leader after several elections in a row.
 const TERM_GRACE_NS: u64 = 500_000_000;
 
 impl Group {
@@ -71,8 +71,8 @@ impl Group {
         if self.machine.host.rules() == Rules::FIRST
             && let Some(session) = self.machine.host.session_of(open.client)
         {
-            // Under the first rules, opening an existing session again does not refresh it. Under later rules, the
-            // entry itself does.
+            // Under `Rules::FIRST`, the entry that opens an existing session again does not refresh it, so count the
+            // request as a keep-alive. Under later rules, that entry refreshes the session.
             self.note_session_activity(context, session);
         }
         let payload = Open::new(open.client, open.attempt, open.timeout_ms).with_overflow(overflow);
@@ -387,9 +387,12 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Called when the first entry of this leader's term is applied. That entry extends the sessions, counting from the
-    /// time at which it was appended. But clients could not attach while the leader was still applying older entries.
-    /// If that took long, this function records when serving really began.
+    /// Called when a leader applies a no-op entry. The call that counts is the last, for the entry that began this
+    /// leader's own term.
+    ///
+    /// That entry extends the sessions, counting from the time at which it was appended. But clients could not attach
+    /// while the leader was still applying older entries. If that took long, this function records when serving really
+    /// began.
     pub(super) fn on_term_applied<S: Environment>(&mut self, context: &ShardContext<S>) {
         let now = self.state.clock.now(context.observed);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
@@ -473,9 +476,9 @@ impl Leader<'_> {
             && self.admit_housekeeping(context, bytes_max).is_ok()
     }
 
-    /// Appends a housekeeping entry, which is an entry that no client request waits for. Does nothing if the log has no
-    /// space or the append is refused. If an expiry was not appended, `Host::due_for_expiry` reports the session again
-    /// later.
+    /// Appends a housekeeping entry, such as an expiry, and records its index for `may_maintain`. No client request
+    /// waits for such an entry. Does nothing if the log has no space or the append is refused. If an expiry was not
+    /// appended, `Host::due_for_expiry` reports the session again later.
     pub(crate) fn append_housekeeping<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -60,9 +60,9 @@ impl Group {
             .then(|| last.plus_ns(led_ns.clamp(TICK_INTERVAL_NS_MIN, TICK_INTERVAL_NS_MAX)))
     }
 
-    /// Appends a tick if one is due. While disk space or memory is short, ticks for timers are rate-limited. Some must
-    /// still pass, because timers may free space; see `cleanup`. The few ticks that only record the log time are exempt
-    /// from that limit.
+    /// Appends a tick if one is due. While disk space or memory is short, ticks for timers are rationed. They are not
+    /// stopped entirely, because timers may free space; see `cleanup`. The few ticks that only record the log time are
+    /// not rationed.
     pub(super) fn append_due_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now = self.log_time_now(context);
         if self.tick_due().is_none_or(|due| Some(due) > now) {

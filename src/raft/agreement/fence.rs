@@ -68,7 +68,7 @@ impl Replica {
     }
 
     /// Marks this replica as split. The caller has found that its committed entries have diverged from the group's log,
-    /// or come from two logs that diverged. Does nothing before `enable_healing`.
+    /// or come from two logs that diverged. Does nothing before `enable_rollback_checks`.
     pub fn on_diverged_commits(&mut self, effects: &mut Vec<Effect>) {
         if self.memory.detects_rollbacks && self.standing() != Standing::Split {
             self.memory.evidence = None;
@@ -81,7 +81,7 @@ impl Replica {
     /// so this replica may have forgotten some too.
     ///
     /// Returns `false` if the replica stays intact, which happens in two cases:
-    /// * `enable_healing` has not been called.
+    /// * `enable_rollback_checks` has not been called.
     /// * The other voters do not form a quorum, so they could never readmit this replica.
     pub fn on_disk_rollback(&mut self, effects: &mut Vec<Effect>) -> bool {
         let is_other = |number: ReplicaNumber| u64::from(number != self.number);

@@ -5,8 +5,9 @@
 //! overwrite the entry.
 //!
 //! To detect this, replicas compare *lineages*. A lineage lists the terms of a log with their index ranges, including
-//! entries that were compacted away. It also has each term's *mark*, a random number that the term's leader chose. A
-//! can be in one of three situations:
+//! entries that were compacted away. It also has each term's *mark*, a random number that the term's leader chose.
+//!
+//! When voter A returns, it can be in one of three situations:
 //!
 //! * The leader has compacted its log at the entry's index. Its lineage shows a different term at that index.
 //! * The leader was elected in a term that already had a leader, so different entries have the same index and term. Its
@@ -62,8 +63,10 @@ impl Replica {
         self.memory.lineage_state.is_some()
     }
 
-    /// Returns the known terms of the whole log, including compacted entries. Some terms are omitted if there are too
-    /// many.
+    /// Returns the known terms of the whole log, including compacted entries.
+    ///
+    /// If there are too many terms, some are omitted, starting with those that end before `stable_index`. Up to that
+    /// index, the log is known to be on the other members' disks too.
     #[must_use]
     pub fn lineage(&self) -> Lineage {
         let known = self.known_terms().without_empty_terms();
@@ -91,9 +94,9 @@ impl Replica {
         self.update_losses(effects, |losses| losses.state_replaced = Some(index));
     }
 
-    /// Records a possible loss: the disk was rolled back, but this replica could not be excluded from quorums. Clients
-    /// may have received responses for entries after the current end of its log. Does nothing while lineages are
-    /// disabled.
+    /// Records a possible loss: the disk was rolled back, but this replica must keep counting towards quorums, for
+    /// example because the other voters form no quorum without it. Clients may have received responses for entries
+    /// after the current end of its log. Does nothing while lineages are disabled.
     pub fn note_tail_lost(&mut self, effects: &mut Vec<Effect>) {
         let from = self.log.last_index().next();
         self.update_losses(effects, |losses| losses.tail_deleted = Some(from));
@@ -251,8 +254,11 @@ impl Replica {
     }
 
     /// Compares the leader's lineage with the local one. If it contradicts a committed entry, this replica becomes
-    /// split and sends its committed lineage to the leader. Otherwise this replica records any conflict with
-    /// uncommitted entries, and adopts the leader's marks and its terms for compacted entries.
+    /// split and sends its committed lineage to the leader.
+    ///
+    /// Otherwise this replica records any conflict with uncommitted entries. It adopts all of the leader's marks, even
+    /// for terms of which it has no entries yet. It also adopts the leader's terms for the entries that were compacted
+    /// locally.
     fn compare_with_leader(
         &mut self,
         leader: ReplicaNumber,
@@ -282,8 +288,9 @@ impl Replica {
         }
     }
 
-    /// Keeps a copy of what `member` is known to have acknowledged, at the moment when its restart is noticed.
-    /// `on_started` compares this copy with the state that the member found on its disk.
+    /// Keeps a copy of the known *promises* of `member` (the term that it has reached and the entries that it has
+    /// acknowledged), at the moment when its restart is noticed. `on_started` compares this copy with the state that
+    /// the member found on its disk.
     pub(crate) fn note_promises_before_restart(&mut self, member: ReplicaNumber) {
         let promises = self.memory.promises_of_member(member);
         let members = &self.configurations;

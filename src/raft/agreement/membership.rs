@@ -45,8 +45,8 @@ pub struct TargetMembers {
     /// The purpose of each learner that has an explicit one, such as becoming a voter, or staying passive (a non-voter
     /// that the group never waits for).
     pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
-    /// Identifies the decision that this change carries out. The cluster's metadata group decides which members a group
-    /// should have, and each decision has a revision. It is stored in the new configuration.
+    /// The revision (not a time) of the decision that this change carries out. The cluster's metadata group decides
+    /// which members a group should have, and numbers its decisions. The revision is stored in the new configuration.
     pub wanted_at: Revision,
 }
 
@@ -333,6 +333,7 @@ impl Replica {
 
     /// Discards all committed configurations except the newest, because no truncation can bring them back.
     pub(crate) fn forget_old_configurations(&mut self) {
+        // Fast path: `all_vote` implies that there is only one configuration.
         if self.all_vote {
             return;
         }
@@ -355,8 +356,8 @@ impl Replica {
     /// Recomputes the cached flags `alone` and `all_vote`. Must be called whenever `configurations` changes.
     pub(crate) fn update_voter_flags(&mut self) {
         (self.alone, self.all_vote) = self.voter_flags();
-        // A sole voter skips the startup check, in which a replica waits for the other members to confirm that its disk
-        // was not rolled back.
+        // A sole voter skips the startup check (`memory.recall`), in which a replica waits for the other members to
+        // confirm that its disk was not rolled back.
         if let Some(recall) = &mut self.memory.recall {
             recall.is_startup_check &= !self.alone;
         }
@@ -392,6 +393,7 @@ impl Replica {
     /// Takes the next step of a membership change once the configuration in force is committed. The leader appends the
     /// final configuration after a joint one, or hands over leadership if it is no longer a voter.
     pub(crate) fn continue_change(&mut self, effects: &mut Vec<Effect>) {
+        // Fast path: `all_vote` implies that the configuration is not joint, and that this replica is a voter.
         if self.all_vote {
             return;
         }

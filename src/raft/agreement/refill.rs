@@ -1,8 +1,8 @@
 //! Installs a snapshot on a replica (Raft's InstallSnapshot), which the code calls a *refill*.
 //!
 //! A replica needs a snapshot when it cannot catch up from the log, for example because the leader has compacted the
-//! entries that it lacks. In this file, a *state* is such a snapshot: the group's state at one log position. The effect
-//! on the local log depends on whether the log has the entry at that position:
+//! entries that it lacks. A snapshot holds the group's state at one log position. The effect of installing it depends
+//! on whether the local log has the entry at that position:
 //!
 //! ```text
 //!   local log, for a snapshot at index 90              result

@@ -20,13 +20,14 @@
 //! * A quorum commits only entries of the leader's own term. Earlier entries are committed together with them (thesis
 //!   3.6.2).
 //! * As an exception, an earlier entry is also committed once all members have it, because then every future leader has
-//!   it too. This matters if the followers have no space for an entry of the new term: they would otherwise never learn
-//!   which entries are committed and can be compacted. The exception ends with the group's first membership change,
-//!   because a former member might still win an election.
+//!   it too. Passive members (non-voters that the group never waits for) are not counted. The exception matters if the
+//!   followers have no space for an entry of the new term: they would otherwise never learn which entries are committed
+//!   and can be compacted. The exception ends with the group's first membership change, because a former member might
+//!   still win an election.
 //! * The leader's disk counts like that of any other voter. So a quorum of followers can commit an entry before it is
 //!   durable on the leader, and a leader that is no longer a voter does not count.
-//! * The entries up to `stable_index` have reached the disks of all members except the passive ones (non-voters that
-//!   the group never waits for) and those added later. `stable_index` never decreases.
+//! * The entries up to `stable_index` have reached the disks of all members except the passive ones and those added
+//!   later. `stable_index` never decreases.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{EntryKind, Position};

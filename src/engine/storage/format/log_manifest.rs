@@ -2,8 +2,7 @@
 //!
 //! A log is a series of *batches*, each written by one durable write and numbered by its *sequence*. The batches are
 //! stored in files of a fixed size, the *segments*. The manifest lists the segments that are in use and the
-//! preallocated *spares*, so that recovery knows which files must exist. It is stored in two files, called its
-//! *copies*.
+//! preallocated *spares*, so that recovery knows which files must exist. The manifest is stored twice, in two files.
 //!
 //! ```text
 //!  0        4         8                16              24

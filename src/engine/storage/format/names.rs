@@ -29,14 +29,17 @@ impl HeaderHash {
 pub struct SegmentName {
     /// Number of the file.
     pub number: u32,
-    /// Counts the uses of the file, starting at 1. It is 0 for a file whose disk space was only allocated, without
-    /// writing zeros to it; see `segments/filling.rs`.
+    /// A number that increases each time the file is reused. Generation 0 marks the first segments of a new log, which
+    /// are normally only allocated, and not filled with zeros; see `segments/filling.rs`.
     pub generation: u32,
 }
 
 impl SegmentName {
-    /// Returns whether the file's disk space was only allocated, and not filled with zeros. Durable writes to such a
-    /// file are slower, because the file system must also record which parts have been written.
+    /// Returns whether this is one of a new log's first segments, which count as not filled with zeros. Later
+    /// generations count as filled, even if the filling stopped early.
+    ///
+    /// Durable writes to an unfilled file are slower, because the file system must also record which parts have been
+    /// written.
     #[must_use]
     pub fn is_unfilled(self) -> bool {
         self.generation == 0

@@ -110,8 +110,8 @@ pub struct NodeManifest {
     /// relies on that. The stored value is at least as long as any promise that may still be in force, so that a
     /// restart cannot break it.
     pub sticky_election_timeout: Ticks,
-    /// The index in group 0 (the metadata group) up to which this node has created the replicas that the entries ask
-    /// for. When these entries are applied again, they must not create replicas again.
+    /// The index in the log of group 0 (the metadata group) up to which this node has carried out the entries that
+    /// create replicas. When these entries are applied again, they must not create replicas again.
     pub created_up_to: Index,
     /// The stamp of the groups that the entry at `created_up_to` created, or 0 if it is unknown. A *stamp*
     /// distinguishes groups that got the same id. A different stamp for the same entry therefore reveals that group 0

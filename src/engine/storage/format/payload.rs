@@ -114,7 +114,7 @@ struct HardStateLayout {
     voted_for: U16,
     /// Whether the replica counts towards quorums (`Standing`).
     standing: U16,
-    /// The member to which the replica has sent a state that a majority had not confirmed; 0 if there is none.
+    /// The member to which this replica has sent a snapshot that a majority had not confirmed; 0 if there is none.
     copied_to: U16,
     zero: U16,
 }

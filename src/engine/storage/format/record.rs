@@ -19,8 +19,8 @@
 //!   at the same offset.
 //! * `length` counts only the payload. Padding is written as zeros and ignored when read.
 //!
-//! The bytes come from disks and networks, and may be damaged. A [`RecordView`] exists only for bytes that were
-//! checked.
+//! The bytes come from disks and networks, and may be damaged. A [`RecordView`] exists only for bytes that this process
+//! has checked or created.
 
 use crate::limits;
 pub use crate::storage::format::record_kind::RecordKind;

@@ -4,16 +4,12 @@
 //! causes a metadata write, and a durable write waits for both. To avoid that delay, a segment is *filled* with zeros
 //! once before it is used.
 //!
-//! A segment's *generation* increases each time its file is reused. Generation 0 marks a file that was only allocated:
+//! A segment's *generation* increases each time its file is reused. Generation 0 counts as unfilled, and later
+//! generations count as filled.
 //!
-//! ```text
-//!   allocate    allocates the file's space, without writing     generation 0, until the file is reused or filled
-//!   fill        writes the whole file once                      generation 1 and later
-//! ```
-//!
-//! A new log does not wait for filling, unless the file system can allocate space only by writing it. The log starts in
-//! a segment of generation 0, and has a second such segment for emergencies. [`super::spares`] fills further segments
-//! while the log is already in use.
+//! A new log does not wait for filling, unless the file system can allocate space only by writing it. In either case,
+//! the log starts in a segment of generation 0, and has a second such segment for emergencies. [`super::spares`] fills
+//! further segments while the log is already in use.
 //!
 //! A log that grows faster than segments can be filled would write every byte twice. So for such a log, filling stops
 //! early. The segment still gets generation 1, and the log's own large writes cover the rest of the file.

@@ -1,13 +1,14 @@
 //! Holds the state that a log shares with the background task of [`super::spares`], and chooses the task's next step.
 //!
 //! The log's files are called *segments*, and a *spare* is an empty segment that is ready for use. When its current
-//! segment is full, the log switches to a spare. It hands back the segments that it has freed. The task turns freed
-//! segments into spares, creates new spares, and removes surplus spares.
+//! segment is full, the log switches to a spare. The log *frees* a segment when it no longer needs any record in it.
+//! The task turns freed segments into spares, creates new spares, and removes surplus spares.
 //!
-//! * A spare is *filled* if its file has been written once, normally with zeros. That makes durable writes faster.
+//! * A segment's *generation* increases each time its file is reused.
+//! * A spare counts as *filled* from generation 1 on. Its file has then normally been written once, which makes durable
+//!   writes faster.
 //! * The *reserve* is the last spare. Ordinary entries may not use it.
 //! * A segment is *listed* if it is in the manifest, the file that names all segments of the log.
-//! * A segment's *generation* increases each time its file is reused.
 //! * A *review* happens after the log has taken several spares. It finds the spares that stayed unused in that period.
 
 use crate::limits;
@@ -51,6 +52,7 @@ pub(crate) struct SpareState<F> {
     pub(super) has_lost_files: bool,
     /// The number of spares that the task tries to keep ready.
     wanted: usize,
+    /// No segment is created while this many are listed.
     segments_max: usize,
     /// The number of listed segments plus the number of further segments that fitted on the disk, both at the last
     /// measurement of the free space.
@@ -78,6 +80,7 @@ pub(crate) struct SpareState<F> {
     pub(super) is_disk_full: bool,
     /// Whether one more attempt to create a segment is allowed despite `is_disk_full`.
     may_try_again: bool,
+    /// The error that ended the background task.
     pub(super) failure: Option<StorageError>,
     /// Whether the manifest must be rewritten, because it lists segments that have been given up.
     pub(crate) is_manifest_stale: bool,
@@ -210,8 +213,8 @@ impl<F: Clone> SpareState<F> {
         entry.full = Some(full);
     }
 
-    /// Removes lost segments from the list, and schedules a write of the manifest. The log must not need any data in
-    /// these segments.
+    /// Removes damaged or deleted segments from `entries`, and schedules a write of the manifest. The log must not need
+    /// any data in these segments.
     pub(crate) fn forget(&mut self, numbers: &[u32]) {
         let lost = numbers.iter().filter_map(|it| self.entries.remove(it));
         self.unlisting.extend(lost.map(|it| it.name));
@@ -266,8 +269,8 @@ impl<F: Clone> SpareState<F> {
             || self.may_have_orphans
     }
 
-    /// Returns the position in `ready` of a spare that should be filled now. A spare is unavailable while it is being
-    /// filled, so this returns `None` while there are fewer spares than wanted.
+    /// Returns the position in `ready` of an unfilled spare that should be filled now. A spare is unavailable while it
+    /// is being filled, so this returns `None` while there are fewer spares than wanted.
     fn unfilled(&self) -> Option<usize> {
         let is_enough = self.ready.len() >= self.wanted;
         let unfilled = || self.ready.iter().position(|spare| !is_filled(spare));

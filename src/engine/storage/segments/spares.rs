@@ -1,33 +1,39 @@
-//! Runs the background task that keeps *spares* ready: empty segments to which the log can switch without waiting. The
-//! task creates new segments, recycles freed segments, and removes surplus spares. Only this module changes the
-//! *manifest* (the list of segments) of a running log.
+//! Runs the background task that keeps *spares* ready. A spare is an empty *segment* (a file of the log) to which the
+//! log can switch without waiting. The task creates new segments, recycles used segments, and removes surplus spares.
+//!
+//! * To *list* a segment is to add it to the *manifest*, the log's list of segments. Only this module changes the
+//!   manifest of a running log.
+//! * To *fill* a segment is to write zeros to it, which makes later durable writes faster.
+//! * A segment is *freed* when the log no longer needs any record in it. It keeps its disk space, and is reused.
+//! * A segment's *generation* increases each time its file is reused.
 //!
 //! ```text
-//!                 fill, sync, sync directory, list                 switch
-//!   no file ───────────────────────────────────────> ready ───────────────────> in use
-//!                                                     │ ^                         │ no record in it is needed any more
-//!                                                     │ │ list with the           │
-//!                                                     │ │ next generation         v
-//!      removed <── free in small pieces <───── unlist ┘ └────────────────────── freed
-//!                                      too many spares
+//!             fill, sync, sync directory, list                  the log switches to it
+//!   no file ──────────────────────────────────> ready ─────────────────────────────────────> in use
+//!                                                │ ^                                           │
+//!                                too many spares │ │       list with the next generation       v
+//!                                                v └──────────────────────────────────────── freed
+//!   removed <── shrink in small pieces ───── unlisted
 //! ```
 //!
-//! A spare is listed in the manifest *before* it is used, so a switch of segments does not write the manifest. A
-//! segment's *generation* increases each time its file is reused.
+//! A spare is listed *before* it is used, so a switch of segments does not write the manifest.
 //!
-//! A spare is also *filled* with zeros before it is used, which makes later durable writes faster. The zeros are
-//! written in small pieces, and synced once at the end. The task pauses between the pieces as long as the log has
-//! enough other spares. There are two exceptions:
+//! A spare is normally also filled before it is used. The zeros are written in small pieces, and synced once at the
+//! end. The task pauses between the pieces as long as the log has enough other spares. A segment may be used without
+//! being completely filled in these cases:
 //!
 //! * The first segments of a new log start unfilled. The log soon switches to a filled segment, and the unfilled spares
 //!   are filled once there are enough spares.
 //! * Filling stops early if the log uses segments faster than they can be filled. See [`super::filling`].
+//! * The disk becomes full while an existing, unfilled segment is being filled.
 //!
 //! The number of segments in use rises and falls with every checkpoint. If spares were removed as soon as there are
 //! more than wanted, they would soon have to be created and filled again, and every byte of the log would be written
-//! twice. So a spare is surplus only if it was not needed during many switches. A quiet log, or a log whose groups were
-//! deleted, does not wait for switches: see [`super::spare_trimmer`]. A removal takes seconds, so the task does other
-//! work between its pieces: see [`super::surplus`].
+//! twice. So a spare is surplus only if it was not needed during many switches. A quiet log rarely switches, so its
+//! surplus is decided by time instead. [`super::spare_trimmer`] does that, and also finds the surplus after groups are
+//! deleted.
+//!
+//! A removal takes seconds, so the task does other work between its pieces: see [`super::surplus`].
 //!
 //! The log and the task share [`SpareState`]. The task runs only while there is work.
 
@@ -155,7 +161,7 @@ impl<D: Disk> Spares<D> {
     }
 
     /// Turns a freed segment or an unfilled spare into a ready spare. Lists the segment with its next generation, and
-    /// fills it if it was never filled.
+    /// fills it if it has generation 0 so far, which marks it as unfilled.
     async fn recycle(
         &self,
         freed: FreedSegment<D::File>,
@@ -187,8 +193,8 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// Returns whether the segment's file was deleted while the task was preparing it. Checks only if a deleted file
-    /// has been noticed before.
+    /// Returns whether the segment's file was deleted while the task was preparing it. Skips the check, and returns
+    /// `false`, unless some segment file was found deleted earlier.
     async fn is_file_deleted(&self, number: u32) -> bool {
         if !self.state.borrow().has_lost_files {
             return false;
@@ -200,7 +206,7 @@ impl<D: Disk> Spares<D> {
         opened.is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
     }
 
-    /// Removes a segment from the manifest, and then starts to free the space of its file.
+    /// Removes a segment from the manifest, and then starts to shrink its file.
     async fn unlist(
         &self,
         surplus: SurplusSegment<D::File>,
@@ -212,7 +218,8 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// Starts the removal of one unlisted file that an earlier run of the process left behind, if there is any.
+    /// Carries out `SpareStep::RemoveOrphan`: starts to remove one *orphan*, if there is any. An orphan is an unlisted
+    /// file that an earlier run of the process left behind.
     async fn sweep(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let is_listed = |number| self.state.borrow().entries.contains_key(&number);
         let Some(orphan) = SurplusSegment::find(&self.disk, &self.directory, is_listed).await
@@ -223,7 +230,8 @@ impl<D: Disk> Spares<D> {
         self.unlist(orphan, manifest).await
     }
 
-    /// Frees the next piece of a surplus segment's file, and removes the file after the last piece.
+    /// Returns the next piece of a surplus segment's disk space to the file system, and removes the file after the last
+    /// piece.
     async fn shrink(&self, mut surplus: SurplusSegment<D::File>) {
         let free_bytes = self.disk.free_bytes(&self.directory).await.unwrap_or(0);
         let is_expedited = {
@@ -235,6 +243,7 @@ impl<D: Disk> Spares<D> {
         };
         let pause = surplus::removal_pause(self.pause, is_expedited);
         let is_urgent = || is_expedited || self.state.borrow().has_urgent_work();
+        // Wait for this log's turn, because the background I/O of other shards is paced together with it.
         self.disk
             .wait_for_booked_pause(BackgroundIo::Removal, pause, is_urgent)
             .await;
@@ -247,7 +256,8 @@ impl<D: Disk> Spares<D> {
         }
     }
 
-    /// Creates, fills and lists a new spare. A full disk is not an error, and only sets `is_disk_full`.
+    /// Carries out `SpareStep::Fill`: creates, fills and lists a new spare. A full disk during the filling is not an
+    /// error, and only sets `is_disk_full`.
     async fn add(&self, number: u32, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let path = segment_path(&self.directory, number);
         let filled = fill(&self.disk, &path, self.segment_bytes, || self.pace()).await;
@@ -282,7 +292,8 @@ impl<D: Disk> Spares<D> {
 
     /// Decides how filling continues after a piece:
     ///
-    /// * It stops if the log has recently used segments faster than they were filled.
+    /// * It stops if the log has recently used segments faster than they were filled. `outrun_switches` counts down the
+    ///   segment switches for which this still applies.
     /// * Otherwise it pauses if the log has a spare besides the one that is reserved for emergencies.
     /// * Otherwise it continues at once. That slows the log's writes down, but running out of spares would stop them.
     fn pace(&self) -> FillPace {

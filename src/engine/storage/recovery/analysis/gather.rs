@@ -40,7 +40,8 @@ pub(crate) struct ScannedLog {
 /// How much of each batch is kept in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detail {
-    /// Also a summary of the records. It omits bulk data, such as the payloads of commands.
+    /// Everything that `Headers` keeps, and a summary of the records. The summary omits bulk data, such as the payloads
+    /// of commands.
     Records,
     /// Only what is needed to decide whether the batch is part of the log.
     Headers,
@@ -99,8 +100,9 @@ pub(crate) async fn scan_segments<D: Disk>(
 }
 
 /// Returns whether the batch belongs to the current use of its segment. Segment files are reused without being erased,
-/// so a file may also contain batches of an earlier use, even with the same generation number. The current use began at
-/// the sequence and the epoch (the process run) in the segment's header.
+/// so a file may also contain batches of an earlier use. The current use began at the sequence and the recovery epoch
+/// (a number that rises with each restart) in the segment's header. This check also excludes old batches that carry the
+/// current generation number (the count of the file's uses).
 fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
     header.is_none_or(|header| {
         batch.header.sequence >= header.first_sequence

@@ -82,8 +82,8 @@ impl LogDamage {
         hole.or_else(|| self.lost_end(expected))
     }
 
-    /// Returns the entries that are missing at the end of the log, from `first` on. Such a loss shows in a head record
-    /// (a periodic summary of the replica) that names a later last entry.
+    /// Returns the entries that are missing at the end of the log, from `first` on. Such a loss is revealed by a head
+    /// record (a periodic summary of the replica) that names a later last entry.
     fn lost_end(&self, first: Index) -> Option<Hole> {
         let mut losses = self.merged.losses.iter();
         losses.find_map(|(_, loss)| match loss {
@@ -128,7 +128,8 @@ impl LogDamage {
             .min(self.intact_end().index)
     }
 
-    /// Discards the recorded losses, and all entries from the first missing entry on.
+    /// Discards the recorded losses, and all entries from the first missing entry on. Also excludes the replica from
+    /// quorums.
     pub(crate) fn forget_losses(&mut self) {
         if let Some(hole) = self.hole() {
             self.merged.entries.truncate(hole.first);

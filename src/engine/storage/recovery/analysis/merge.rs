@@ -68,8 +68,8 @@ pub(crate) enum Loss {
     /// A record that truncated the log from this index on is damaged, or a head record shows that such a record is
     /// missing.
     Truncation(Index),
-    /// A damaged record that is not an entry, a hard state or a truncation had this index in its header. Typically it
-    /// was a chunk or the pointer of a checkpoint.
+    /// A record of the class `RunClass::Other` is damaged, and had this index in its header. Typically it was a chunk
+    /// or the pointer of a checkpoint.
     Other(Index),
     /// A head record names this position as the last entry, but the replayed log does not end there.
     Head(Position),

@@ -41,7 +41,8 @@ pub enum Damage {
     HardState,
     /// Two different votes were found in one term. No crash can cause this.
     TwoVotes,
-    /// Records of unknown groups were lost, and no later record shows that this replica was not affected.
+    /// An unidentified loss: records of unknown groups were lost, and no later head record shows that this replica was
+    /// not affected. Despite the name, this does not refer to a damaged head record.
     Head,
     /// A truncation is lost, so entries that seem valid may have been deleted.
     Truncation,
@@ -108,7 +109,7 @@ pub struct TermRun {
     pub term: Term,
 }
 
-/// The state of one replica, as recovered from the log.
+/// The state of this log's replica of one group, as recovered from the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveredGroup {
     /// Id of the group.
@@ -123,7 +124,7 @@ pub struct RecoveredGroup {
     /// The term and vote. If the replica is damaged, it may have had a later term or vote.
     pub hard_state: HardState,
     /// The encoded record of this replica's commit progress, and of the terms and entries that the other members have
-    /// acknowledged.
+    /// acknowledged. Raft uses it to detect a member whose disk was rolled back.
     pub recollections: Vec<u8>,
     /// The position after which the replica's contiguous entries begin. It is never after the checkpoint.
     pub floor: Position,
@@ -133,16 +134,16 @@ pub struct RecoveredGroup {
     pub last: Position,
     /// The indexes and payloads of the membership changes after the floor, in order.
     ///
-    /// They are preceded by the newest change at or below the floor, if that was found. It is omitted if the log has
-    /// lost records of unknown groups, unless an operator has accepted that loss for this replica.
+    /// The list may begin with one earlier change, the configuration in force at the floor. That item is left out after
+    /// an unidentified loss that no operator has accepted, because a newer configuration may have been lost.
     pub configurations: Vec<(Index, Vec<u8>)>,
     /// The newest checkpoint, or `None` if the replica starts from its `created` record.
     pub checkpoint: Option<FoundCheckpoint>,
-    /// The locations of the good entries: those after the floor, and earlier entries that are contiguous with them. The
+    /// The locations of the good entries from the first readable index on; see the table at the function `floor`. The
     /// running log takes over this index.
     pub(crate) index: TailIndex,
-    /// The locations of all entries that the state machine may keep as part of its state. The running log takes them
-    /// over.
+    /// The locations of the entries that the state machine may *keep*. It keeps an entry by referring to it in the log,
+    /// instead of copying its payload. The running log takes over these locations.
     pub kept: KeptAddresses,
     /// Whether the replica may serve.
     pub status: GroupStatus,
@@ -152,7 +153,7 @@ pub struct RecoveredGroup {
 
 impl RecoveredGroup {
     /// Returns the locations of the readable entries from `first` on, for a backup or an inspection. For a damaged
-    /// replica, this includes the entries before a gap, which the recovered log omits.
+    /// replica, this includes entries at or below the checkpoint that `index` omits.
     pub fn salvaged_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
         let salvaged = self.damage.iter().flat_map(|it| it.merged.entries.items());
         let intact = self.damage.is_none().then(|| self.index.from(first));
@@ -189,8 +190,8 @@ impl RecoveredGroup {
         let replaced = possibly_replaced(&above, &damage.unidentified).map(|range| *range.start());
         let losses = merged.losses.iter().filter(|(_, loss)| match loss {
             Loss::HardState | Loss::TwoVotes(_) => false,
-            // A damaged chunk of the newest checkpoint does not affect the entries. The checkpoint's pointer survived,
-            // and says which entries are valid.
+            // If a chunk of the newest checkpoint is missing, a `Loss::Other` at that checkpoint's index is taken to be
+            // that chunk. Ignore it, because the checkpoint's pointer survived and says which entries are valid.
             Loss::Other(index) => *index != checkpoint || missing_chunks(merged).is_none(),
             Loss::Creation | Loss::Truncation(_) | Loss::Pointer(_) | Loss::Head(_) => true,
         });
@@ -236,8 +237,8 @@ pub(crate) fn evaluate_group(
     let first_contiguous_index = first_contiguous_index(&spans, checkpoint.index, last.index);
     let (floor, first_contiguous_index) =
         floor(&spans, checkpoint, released, first_contiguous_index);
-    // Entries before `first_contiguous_index` are not contiguous with the rest, so they must not be read as part of the
-    // log.
+    // `first_contiguous_index` holds the first readable index from here on. Earlier entries must not be read as part of
+    // the log.
     let mut index = merged.entries.into_index();
     index.release(first_contiguous_index.previous());
     let mut configurations = merged.configurations;
@@ -289,10 +290,11 @@ fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentif
     }
 }
 
-/// Drops the entries up to the newest pointer's floor, if the replica has ever installed a checkpoint from another
-/// member or a backup. That checkpoint replaced the replica's older entries, but its pointer may since have been
-/// damaged or superseded. Every later pointer has a floor at or above that checkpoint, so its floor can be used
-/// instead.
+/// Drops the entries that an installed checkpoint (one from another member or a backup) has replaced. A `stream_epoch`
+/// above 0 shows that the replica has installed such a checkpoint.
+///
+/// The pointer of the installed checkpoint may be gone. So this drops the entries up to the newest pointer's floor,
+/// which is never below the installed checkpoint.
 fn drop_replaced_entries(merged: &mut MergedGroup) {
     let newest = merged.checkpoint.as_ref().map(|it| it.pointer);
     if let Some(pointer) = newest.filter(|pointer| pointer.stream_epoch > 0) {
@@ -314,8 +316,8 @@ fn first_contiguous_index(spans: &[EntrySpan], checkpoint: Index, last: Index) -
     first_contiguous_index
 }
 
-/// Returns the floor, and the first index that stays readable. `released` is the floor that the checkpoint's pointer
-/// records.
+/// Returns the floor, and the first index that stays readable. `released` is the earlier floor that was saved in the
+/// checkpoint's pointer.
 ///
 /// The term at the floor must be known, because another member's log may end exactly there. In this table, `first`
 /// stands for `first_contiguous_index`, and the first matching row applies:
@@ -410,7 +412,8 @@ fn possibly_replaced(above: &[EntrySpan], unidentified: &[u64]) -> Option<RangeI
     let mut pairs = above.iter().zip(above.iter().skip(1));
     let uncertain = pairs.find(|(span, next)| {
         let (before, behind) = (span.sequences.1, next.sequences.0);
-        // The earlier entry may be in the damaged batch itself, whose beginning can survive when the rest is lost.
+        // `before` is the sequence of the earlier entry's batch, and `behind` that of the later entry's. The earlier
+        // entry may be in the damaged batch itself, whose beginning can survive when the rest is lost.
         let straddles = unidentified
             .iter()
             .any(|lost| before <= *lost && *lost < behind);
@@ -444,7 +447,8 @@ fn missing_chunks(merged: &MergedGroup) -> Option<Finding> {
     (!is_complete).then_some((at..=at, Damage::Checkpoint))
 }
 
-/// Returns the range from the first to the last faulty or missing entry after the checkpoint, and the kind of damage.
+/// Returns the range from the first to the last faulty or missing entry after the checkpoint, and the kind of damage. A
+/// faulty entry directly after a gap does not extend the range.
 fn damaged_entries(above: &[EntrySpan], checkpoint: Index, last: Index) -> Option<Finding> {
     let mut range: Option<(Index, Index)> = None;
     let mut reason = Damage::Entries;

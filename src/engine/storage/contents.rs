@@ -1,11 +1,12 @@
-//! Describes what recovery found on disk, so that a [`super::log::Log`] can continue after a restart.
+//! Describes what recovery (the reading of the log at startup) found on disk, so that a [`super::log::Log`] can
+//! continue after a restart.
 //!
 //! A shard has one log for all its Raft groups. The log is a series of *batches*, each written by one durable write and
 //! numbered by its *sequence*. The batches are stored in files of a fixed size, the *segments*. A segment's file can be
 //! reused, and its *generation* counts the uses.
 //!
-//! Recovery ends by writing the *restart batch*, which records where the log of the earlier process runs ends. That
-//! batch is already durable when these contents are handed to the log. It is the last batch in `LogContents::segments`.
+//! Recovery ends by writing the *restart batch*, which records where the log ended before this start. That batch is
+//! already durable when these contents are handed to the log.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::SegmentEntry;
@@ -92,7 +93,7 @@ pub struct ReplicaIdentity {
     /// The number of the replica in its group.
     pub replica: ReplicaNumber,
     /// A number that changes when an operator forces the group to continue without its quorum. It is 0 before the first
-    /// such forced recovery.
+    /// such *forced recovery*, which is unrelated to the recovery of the log at startup.
     pub recovery_number: u32,
 }
 
@@ -120,8 +121,8 @@ pub struct GroupContents {
     pub checkpoint: StoredCheckpoint,
     /// The locations of the consecutive entries that end at `last`.
     pub(crate) tail: TailIndex,
-    /// The locations of the entries that the state machine may retain as part of its state. The log keeps such entries
-    /// even after a checkpoint has included them.
+    /// The locations of the *kept* entries: entries that the state machine may refer to as part of its state. They stay
+    /// on disk even after a checkpoint covers their index.
     pub(crate) kept: KeptAddresses,
 }
 
@@ -136,11 +137,11 @@ pub struct LogContents<D: Disk> {
     pub segment_bytes: u64,
     /// The files of the log's manifest, which lists the segments.
     pub manifest: ManifestFiles<D>,
-    /// The number that marks the batches of this process run. It is greater than the epoch of every batch that recovery
-    /// found.
+    /// The number that this run of the process writes into its batches. It is greater than that of every batch that
+    /// recovery found.
     pub recovery_epoch: u64,
-    /// The description of the restart batch, for the next *witness*. A witness is a record by which a later batch
-    /// confirms that earlier batches became durable.
+    /// The description of the restart batch, to be included in the next *witness*. A witness is a record by which a
+    /// later batch confirms that earlier batches became durable.
     pub restart: WitnessItem,
     /// The sequence of the last batch that a later durable batch confirms as durable. The restart batch confirms all
     /// batches before it.
@@ -149,8 +150,9 @@ pub struct LogContents<D: Disk> {
     pub segments: Vec<LiveSegment<D::File>>,
     /// The spare segments, in which the log can continue.
     pub spares: Vec<SpareSegment<D::File>>,
-    /// The segments that are missing or unreadable, or whose batches are all lost. They are not reused, and the
-    /// manifest keeps listing them until `Log::release_held_segments` is called.
+    /// The *lost* segments: those that are missing or unreadable, or whose batches are all lost. They are not reused,
+    /// and the manifest keeps listing them until `Log::release_held_segments` is called. The segments with
+    /// `LiveSegment::is_held` are in `segments`, not here.
     pub held: Vec<SegmentEntry>,
     /// Whether a segment was lost and nothing shows which batches it held. If so, segments are freed oldest first,
     /// because the next recovery could mistake a freed segment for a lost one.

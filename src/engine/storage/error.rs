@@ -29,8 +29,9 @@ pub enum StorageError {
         /// The error from the device.
         cause: Arc<io::Error>,
     },
-    /// A file operation of background work or of the startup failed. A running log continues as if the operation had
-    /// not been attempted, unless the operation was a sync or a change of a manifest.
+    /// A file operation failed at startup or in background work. If it was a sync or a change of a manifest (see
+    /// `Manifest`), the change may or may not be durable. After any other operation, a running log continues as if that
+    /// operation had not been attempted.
     #[error("cannot {action} {}: {cause}", path.display())]
     Io {
         /// The operation that failed.
@@ -125,8 +126,8 @@ impl StorageError {
         }
     }
 
-    /// Returns the number of the damaged segment, if this error means that a segment's data cannot be read back as it
-    /// was written.
+    /// Returns the segment's number if this error means that a segment's data cannot be read back as it was written.
+    /// That includes a segment header of a newer format.
     #[must_use]
     pub fn damaged_segment(&self) -> Option<u32> {
         match self {

@@ -14,8 +14,10 @@
 //! ```
 //!
 //! A change is written to one copy and synced, and then to the other copy and synced. Only after that may anything
-//! depend on the change. Of the copies with a correct checksum, the one with the greater counter is valid. The checksum
-//! covers the bytes from `format` to the end of the body, and the bytes after the body are ignored.
+//! depend on the change.
+//!
+//! A copy is *intact* if its checksum is correct. The checksum covers the bytes from `format` to the end of the body,
+//! and the bytes after the body are ignored. The *current* copy is the intact copy with the greater counter.
 //!
 //! The header is the same in every format, so an older version of Margay recognises a newer file, and refuses it with a
 //! clear error. The format number of a node's manifest also stands for the kinds of records in the logs. It is raised
@@ -69,8 +71,8 @@ impl ManifestKind {
         }
     }
 
-    /// Returns the newest format that this version of Margay reads. An existing manifest keeps its format until
-    /// `ManifestFiles::raise_format` is called.
+    /// Returns the newest format of this kind that this version of Margay can read. For the format in which a
+    /// particular manifest is written, see `ManifestFiles::format`.
     #[must_use]
     pub const fn format(self) -> u16 {
         match self {
@@ -143,7 +145,8 @@ impl ManifestCopy {
     /// Parses the bytes of a manifest's file, and verifies the checksum.
     ///
     /// # Errors
-    /// Fails if the copy is damaged, has a newer format, or is not of the given `kind`.
+    /// Fails if the copy is damaged, has a newer format, or is not of the given `kind`. The error is `Absent` if the
+    /// bytes are not recognisable as a manifest: the magic is wrong, or the header or the body is cut short.
     pub fn parse(kind: ManifestKind, bytes: &[u8]) -> Result<Self, ManifestError> {
         let (layout, behind) = Layout::ref_from_prefix(bytes).map_err(|_| ManifestError::Absent)?;
         if layout.magic != MAGIC {
@@ -176,7 +179,7 @@ impl ManifestCopy {
     }
 }
 
-/// The result of choosing the valid copy among a manifest's two copies.
+/// The result of choosing the current copy among a manifest's two copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChosenCopy {
     /// The intact copy. If both are intact, the copy with the greater counter.
@@ -192,7 +195,8 @@ pub struct FoundCopy {
     pub path: PathBuf,
     /// The format of the copy. `None` if the copy is missing or damaged.
     pub format: Option<u16>,
-    /// The copy, or why it cannot be used.
+    /// The copy, or why it cannot be used. `Absent` means that the file is missing, cannot be read, or is not
+    /// recognisable as a manifest.
     pub copy: Result<ManifestCopy, ManifestError>,
 }
 
@@ -259,7 +263,7 @@ pub(super) fn paths(directory: &Path, kind: ManifestKind) -> [PathBuf; 2] {
     names.map(|name| directory.join(name))
 }
 
-/// Chooses the valid copy of a manifest: of the intact copies, the one with the greater counter.
+/// Chooses the current copy of a manifest: of the intact copies, the one with the greater counter.
 ///
 /// # Errors
 /// Fails if either copy has a newer format. Otherwise returns the error of the first copy if neither is usable.
@@ -298,17 +302,19 @@ pub struct ManifestFiles<D: Disk> {
     kind: ManifestKind,
     format: u16,
     counter: u64,
-    /// Whether this is a log's manifest, and both files have been written at their full size. If so, an update writes
-    /// only the part of each file that is in use.
+    /// Whether an update may write only the used prefix of each file. This is set only for a log's manifest, once this
+    /// handle has written both files at their full size. The other kinds always write the whole file.
     has_full_size: bool,
 }
 
 impl<D: Disk> ManifestFiles<D> {
-    /// Creates both files of a new manifest with the given body, and makes them durable. Blank files that an
-    /// interrupted creation has left are reused.
+    /// Creates both files of a new manifest with the given body, and makes them durable.
+    ///
+    /// An interrupted creation may have left blank files, which are reused. A file counts as blank if it cannot be read
+    /// or is not recognisable as a manifest, so a badly damaged manifest is overwritten too.
     ///
     /// # Errors
-    /// Fails if a manifest already exists, or the disk fails or is full.
+    /// Fails if an existing file is not blank, or the disk fails or is full.
     pub async fn create(
         disk: D,
         directory: &Path,
@@ -339,8 +345,8 @@ impl<D: Disk> ManifestFiles<D> {
         Ok(files)
     }
 
-    /// Opens an existing manifest, and returns the handle and the body of the valid copy. If the copies differ, first
-    /// writes the valid copy to both files.
+    /// Opens an existing manifest, and returns the handle and the body of the current copy. If the copies differ, first
+    /// writes the current copy to both files.
     ///
     /// # Errors
     /// Fails if neither copy is usable, a copy has a newer format, or the disk fails.
@@ -366,8 +372,8 @@ impl<D: Disk> ManifestFiles<D> {
         files.counter = chosen.copy.counter;
         if !chosen.copies_agree {
             files.create_missing_files().await?;
-            // Overwrite the damaged or outdated copy first. A crash during that write then leaves the valid copy
-            // intact.
+            // Overwrite the damaged or outdated copy first. A crash during that write then leaves the current copy
+            // intact. (`before` is the content of the first file.)
             let mut paths = paths(directory, kind);
             if before == Ok(chosen.copy.clone()) {
                 paths.reverse();
@@ -378,8 +384,8 @@ impl<D: Disk> ManifestFiles<D> {
         Ok((files, chosen.copy.body))
     }
 
-    /// Reads a manifest that need not exist, without changing any file. Returns the handle and the valid copy, which is
-    /// `None` if neither copy is usable.
+    /// Reads a manifest that need not exist, without changing any file. Returns the handle and the current copy, which
+    /// is `None` if neither copy is usable. The handle writes format 1, whichever format was found.
     ///
     /// # Errors
     /// Fails if a copy has a newer format, or a file exists but cannot be opened.
@@ -407,8 +413,8 @@ impl<D: Disk> ManifestFiles<D> {
         Ok((files, chosen))
     }
 
-    /// Replaces the body in both copies like [`Self::replace`], but also works if the files are missing or torn. The
-    /// call may be repeated after a failure.
+    /// Replaces the body in both copies, and repairs the files on the way. Unlike [`Self::replace`], this also works if
+    /// the files are missing or torn, so the call may be repeated after a failure.
     ///
     /// # Errors
     /// Fails if the disk fails or is full. The manifest then has either the old body or the new one.
@@ -441,7 +447,8 @@ impl<D: Disk> ManifestFiles<D> {
         synced.map_err(|error| StorageError::io("sync", &self.directory, error))
     }
 
-    /// Replaces the body in both copies. The first copy is durable before the second is touched.
+    /// Replaces the body in both copies. The first copy is durable before the second is touched. If a file may be
+    /// missing or damaged, use `rewrite` instead.
     ///
     /// # Errors
     /// Fails if the disk fails. The change may or may not be durable then, so the caller must not rely on either

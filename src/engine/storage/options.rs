@@ -1,10 +1,10 @@
-//! Defines the sizes and limits of a log. The defaults are the production values; tests use smaller ones.
+//! Defines the sizes and limits of a log. Tests and simulations use smaller values than the defaults.
 //!
 //! A log is written in *batches*, each of which is one durable write, into files of a fixed size, the *segments*.
 //! Besides its records, a batch contains:
 //!
-//! * a *directory*, which lists the records. Each of its elements describes a *run* of adjacent records;
-//! * optionally a *witness*, a record that confirms that earlier batches became durable. It holds copies of their
+//! * A *directory*, which lists the records. Each element of the directory describes a *run* of adjacent records.
+//! * Optionally a *witness*, a record that confirms that earlier batches became durable. It holds copies of their
 //!   directories.
 
 use crate::limits;
@@ -15,7 +15,7 @@ use crate::storage::format::witness::ITEM_HEADER_BYTES;
 use margay_raft::WriteId;
 use std::time::Duration;
 
-/// A directory may take at most `1 / DIRECTORY_SHARE` of the largest batch size.
+/// A directory may take at most `1 / DIRECTORY_DIVISOR` of the largest batch size.
 const DIRECTORY_DIVISOR: usize = 64;
 const _: () = assert!(limits::BATCH_BYTES_MAX / DIRECTORY_DIVISOR == limits::DIRECTORY_BYTES_MAX);
 
@@ -40,16 +40,16 @@ pub struct LogOptions {
     /// The number of preallocated (spare) segments to keep ready. This excludes the *reserve*, a further spare that is
     /// set aside for votes and checkpoints on a full disk.
     pub spares: usize,
-    /// Whether the log also keeps enough spares for the next checkpoints of its groups. If so, commands are refused
-    /// before they would use up those spares.
+    /// Whether the log keeps extra spares for the next checkpoints (snapshots) of its groups, if these need more than
+    /// half a segment. Commands are then refused before they would use up those spares.
     pub reserves_checkpoints: bool,
     /// The most segments that the log may have, including spares and the reserve.
     pub segments_max: usize,
-    /// How long the shard must be idle before the log writes a batch that holds only a witness, to confirm its last
-    /// batches.
+    /// The idle time that a caller of `Log::on_idle` must report before the log writes a witness to confirm its last
+    /// batches. The shard always reports one tick, so a greater value disables these writes.
     pub witness_idle: Duration,
-    /// The pause after each write while a spare segment is filled with zeros. The pauses during the removal of surplus
-    /// segments are derived from it.
+    /// The pause after each write while a spare segment is filled with zeros. Unneeded segments are deleted piece by
+    /// piece, with pauses that are derived from this one.
     pub fill_pause: Duration,
 }
 
@@ -93,8 +93,10 @@ impl LogOptions {
     }
 
     /// Returns these options adapted to a log whose segments have `segment_bytes`. The limits for batches and records
-    /// are lowered as far as needed to fit into a segment. The shard does not check records against the lowered limit,
-    /// and appending a record that fits into no batch panics.
+    /// are lowered as far as needed to fit into a segment.
+    ///
+    /// The shard does not check records against the lowered limit. If it appends a record that is too large for a
+    /// batch, the log panics.
     #[must_use]
     pub fn fitted_to(self, segment_bytes: u64) -> Self {
         let space = usize::try_from(segment_bytes).unwrap_or(usize::MAX);

@@ -1,14 +1,17 @@
 //! Carries out the duties of a node that is draining or leaving. A *draining* node gives up its leaderships, for
-//! example before a reboot. A *leaving* node also gives up its replicas, and is then released from the cluster. Both
-//! states are set in the *node table*, the cluster's list of its nodes.
+//! example before a reboot. A *leaving* node also gives up its replicas, and is then released from the cluster. In
+//! either state, a node is said to be *shedding*.
+//!
+//! The states are set in the *node table*, the cluster's list of its nodes. The table belongs to group 0, the metadata
+//! group.
 //!
 //! ```text
 //!   draining, leaving   each shard transfers its leaderships, and lets the other voters campaign first
-//!   leaving             each shard refuses invitations to create replicas, and reports its number of replicas:
+//!   leaving             each shard refuses new replicas (except of group 0), and reports its number of replicas:
 //!                       shard ── count ──> shard 0 ── if the sum is 0 ──> leader of group 0
 //! ```
 //!
-//! Group 0 (the metadata group) may be wrong about which node has which replicas, for example after a forced recovery.
+//! Group 0 may be wrong about which node has which replicas, for example after an operator has recovered it by force.
 //! So a node is released only after it has itself reported that it is empty. The report names the revision of the node
 //! table, so an old report does not count for a later attempt to leave.
 
@@ -46,8 +49,8 @@ impl Departure {
     /// Transfers leaderships if the node table says that this node is draining or leaving. If the node is leaving, also
     /// reports the remaining replicas. Called periodically.
     ///
-    /// `has_invited` says that the shard is creating a replica at the invitation of a group's leader. That replica
-    /// counts as remaining.
+    /// `has_invited` says that this shard was invited by a group's leader to create a replica, and is still creating
+    /// it. That replica counts as remaining.
     pub(crate) fn drain_or_leave<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -71,7 +74,8 @@ impl Departure {
         }
     }
 
-    /// Transfers the leadership of each group that has a voter on a node which is neither draining nor leaving.
+    /// Starts to transfer the leadership of the groups that this shard leads. A group is skipped if all its voters are
+    /// on nodes that are draining or leaving.
     ///
     /// If no other voter can win, the leadership returns to this node, and each attempt interrupts the group. So the
     /// attempts back off exponentially.
@@ -107,6 +111,8 @@ impl Departure {
         }
     }
 
+    /// Reports this shard's number of replicas to shard 0, counting damaged replicas but not group 0. If the sum over
+    /// all shards is 0, shard 0 reports to its peers that this node is empty.
     fn report_replicas<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -126,7 +132,7 @@ impl Departure {
             return context.send_sibling(ShardId::FIRST, message);
         }
         self.on_replica_count(ShardId::FIRST, revision.clone(), count);
-        // Report only once the node table is on disk, so that the node keeps refusing invitations after a restart.
+        // Report only once the node table is on disk, so that the node keeps refusing new replicas after a restart.
         if self.held_count(context) == Some(0) && nodes.is_durable() {
             send_to_first_shards(context, &NodeWord::Empty(revision).frame());
         }
@@ -149,7 +155,8 @@ impl Departure {
 }
 
 /// Handles a leaving node's report that it has no replicas left, apart from group 0. If this node leads group 0, it
-/// proposes to release the leaving node, unless a group still counts on that node.
+/// proposes to release the leaving node. It does not do so while that node is a voter of group 0, or while another
+/// group has or should get a replica there.
 pub(crate) fn on_node_empty<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &Changes,

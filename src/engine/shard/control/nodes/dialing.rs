@@ -1,9 +1,11 @@
 //! Determines the nodes to which the shards of this node keep connections, and distributes that list from shard 0 to
 //! the other shards.
 //!
-//! From cluster version 6 on, the list comes from the node's copy of the node table. Without a table, it comes from
-//! group 0 (the metadata group) or from the genesis (the cluster's initial configuration). Such a list is then updated
-//! for the nodes whose data directory was replaced: see `legacy_replacements`.
+//! From cluster version 6 on, the list comes from this node's copy of the *node table*, which has a row for each data
+//! directory in the cluster. A data directory is identified by its *incarnation*.
+//!
+//! Without a table, the list comes from group 0 (the metadata group) or from the *genesis* (the cluster's initial
+//! configuration). It is then updated for the nodes whose data directory was replaced: see `legacy_replacements`.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -35,7 +37,7 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 
     /// Makes the nodes in `table` the peers of this shard. Shard 0 also sends them to the other shards, together with
-    /// the manifest, which has this node's identity.
+    /// the manifest (the file with this node's identity).
     pub(super) fn announce_nodes<S: Environment<Disk = D>>(
         &self,
         context: &mut ShardContext<S>,
@@ -64,8 +66,8 @@ impl<D: Disk> NodeTableCopy<D> {
         set_nodes(context, nodes);
     }
 
-    /// Returns the node table that this node uses to find its peers. Addresses that an operator has set on this node
-    /// override older ones in the table. Returns `None` if no nodes are known.
+    /// Returns the node table that this node uses to find its peers. An operator can store new addresses on this node,
+    /// which override older ones in the table. Returns `None` if no nodes are known.
     pub(super) fn dialed_table<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
@@ -104,8 +106,8 @@ impl<D: Disk> NodeTableCopy<D> {
         Some(NodeTable::new(Revision::default(), rows))
     }
 
-    /// Returns the nodes to which this node should be connected, including itself. The list is empty if this node is
-    /// gone from the cluster.
+    /// Converts `table` into the shard's view of the cluster: the current nodes (including this one), the former nodes
+    /// to probe, and the move counts (see `moves`). Both lists of nodes are empty if this node is no longer a member.
     fn node_states<S: Environment<Disk = D>>(
         &self,
         context: &ShardContext<S>,

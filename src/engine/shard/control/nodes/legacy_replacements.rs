@@ -1,8 +1,12 @@
-//! Tracks replaced nodes in clusters older than cluster version 6, which have no node table.
+//! Tracks replaced nodes in clusters older than cluster version 6, which have no node table (the replicated list of the
+//! cluster's nodes).
 //!
-//! A *replacement* (the type `Placed`) records that a node has a new data directory. A node learns of replacements from
-//! its replica of group 0 (the metadata group), and from peers that are further ahead. It stores those from group 0 in
-//! its manifest file, so that it finds its peers after a restart.
+//! A *replacement* (the type `Placed`) records that a node has a new data directory. Its field `since` is the index of
+//! the entry of group 0 (the metadata group) that made the change. The query `Places` returns the replacements from the
+//! state of group 0.
+//!
+//! A node learns of replacements from its replica of group 0, and from peers that are further ahead. It stores those
+//! from group 0 in its manifest file, so that it finds its peers after a restart.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -17,8 +21,10 @@ use margay_wire::peer;
 
 impl<D: Disk> NodeTableCopy<D> {
     /// Adopts the replacements that the local replica of group 0 has applied. Called after that replica has applied
-    /// entries. After a restart the replica replays old entries, so this does nothing until the replica has reached the
-    /// index that the manifest records.
+    /// entries.
+    ///
+    /// Does nothing if this node has a node table, or before cluster version 4 (`Rules::HEALING`). It also does nothing
+    /// while the replica replays old entries after a restart, until it has reached the manifest's `created_up_to`.
     pub(crate) fn learn_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -75,7 +81,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Sends the known replacements to a peer that has just connected.
+    /// Sends the replacements that this process has learned from group 0 or from peers to a peer that has just
+    /// connected.
     pub(crate) fn send_replacements<S: Environment<Disk = D>>(
         &self,
         context: &mut ShardContext<S>,

@@ -1,5 +1,6 @@
 //! Maintains this node's copy of the *node table*, which lists the nodes of the cluster with their addresses and
-//! states. The copy determines which peers the node connects to and admits.
+//! states. The copy determines which peers the node connects to and admits. A node that has left, or was removed,
+//! replaced or given up as lost, is marked as *gone*.
 //!
 //! Group 0 (the metadata group) owns the table. But a node must find its peers before it can reach group 0, and even if
 //! group 0 has no quorum. So each node stores a copy, and passes newer tables on:
@@ -10,11 +11,12 @@
 //!   a node that was refused ──┘                └─> the disk ──> if this node is marked as gone, it exits
 //! ```
 //!
-//! A table is committed state of group 0, so a node may take it from any node of its cluster.
+//! A table is committed state of group 0, so it need not come from the leader. (`moves` guards against tables from
+//! processes that run on a cloned data directory.)
 //!
-//! If group 0 loses its quorum, an operator can recover it by force. The list of these recoveries is the *history* of
-//! group 0, and is part of a table's revision. If two sets of nodes are recovered separately, their histories are
-//! *forks*, and neither table is newer than the other.
+//! If group 0 loses its quorum, an operator can recover it by force. Each such recovery is identified by a *ballot*.
+//! The list of these recoveries is the *history* of group 0, and is part of a table's revision. If two sets of nodes
+//! are recovered separately, their histories are *forks*, and neither table is newer than the other.
 //!
 //! The submodules handle connections (`dialing`), joins and replacements (`replacement`, `legacy_replacements`),
 //! draining and leaving (`departure`), moved data directories (`moves`), and operators' requests (`requests`).
@@ -67,15 +69,16 @@ pub struct NodeTableCopy<D: Disk> {
     /// The nodes whose original data directory was replaced, as learned from group 0 and from peers. Used while there
     /// is no table.
     replacements: Vec<Placed>,
-    /// How many times this data directory was moved to a new address, counting only moves that are recorded on disk.
-    /// This is the count that peers are told, because a crash cannot lower it.
+    /// How many times this data directory was moved to a new address. Peers are sent this count. It includes only moves
+    /// that are recorded on disk, so that a crash cannot lower it.
     own_moves: u32,
     /// The warning about another fork of group 0, if this process has received a table from one.
     fork: Option<Notice>,
 }
 
 impl<D: Disk> NodeTableCopy<D> {
-    /// Reads the copy from a data directory. The copy is empty if the directory has no such files.
+    /// Reads the copy from the data directory `data`, whose id is `own`. The copy is empty if its files are missing or
+    /// both damaged.
     pub(crate) async fn read(
         disk: &D,
         data: &Path,
@@ -119,7 +122,7 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 
     /// Adopts the table of the local replica of group 0, if it is newer than the copy or belongs to another fork.
-    /// Called after that replica has applied entries.
+    /// Called after that replica has applied entries. For `promised`, see `adopt_table`.
     pub(crate) fn learn_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -136,8 +139,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Handles a table that another node has sent. Shard 0 adopts it if it is newer than the copy. `promised` is the
-    /// greatest ballot (number of a forced recovery) that this node has promised to obey.
+    /// Handles a table that another node has sent. Shard 0 adopts it if it is newer than the copy. For `promised`, see
+    /// `adopt_table`.
     pub(crate) fn on_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -162,6 +165,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
+    /// Replaces the copy with `table`, and passes it on to the peers. `promised` is the greatest ballot that this node
+    /// has promised to obey. It helps to decide whether a recovery has left this node out of `table` for good.
     fn adopt_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -228,8 +233,10 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Starts a background write of the copy, if the files are out of date. Only shard 0 writes, one write at a time,
-    /// and only once the manifest has the format of `Rules::MEMBERS`.
+    /// Starts a background write of the copy, if the files are out of date. Only shard 0 writes, one write at a time.
+    ///
+    /// The node's disk format must be that of cluster version 6 (`Rules::MEMBERS`) or newer. If it is older, this
+    /// requests the upgrade and writes nothing yet.
     pub(crate) fn persist<S: Environment<Disk = D>>(&mut self, context: &mut ShardContext<S>) {
         if context.facts.shard != ShardId::FIRST
             || !self.is_unwritten
@@ -271,8 +278,7 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Raises a warning because another node has sent a table from another fork of group 0. Each fork has given up the
-    /// nodes of the other, so the two exchange nothing but their tables.
+    /// Raises a warning because another node has sent a table from another fork of group 0.
     fn on_forked_table<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -290,9 +296,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Returns a frame with this node's table. The frame is sent to peers. It is also sent to a node of this cluster
-    /// when the connection with that node is refused, by either side. The result is empty if the copy has no table, or
-    /// if this is not shard 0.
+    /// Returns a frame with this node's table, for peers and for nodes of this cluster with which a connection was
+    /// refused. The result is empty if the copy has no table, or if this is not shard 0.
     pub(crate) fn table_frame<S: Environment<Disk = D>>(
         &self,
         context: &ShardContext<S>,
@@ -316,6 +321,7 @@ pub(super) fn applied_table<S: Environment>(system: &mut SystemGroup<'_, S>) -> 
     Some(NodeTable::new(Revision::new(history, changed), rows))
 }
 
+/// Sends `frame` to shard 0 of each connected node whose binary supports node tables.
 pub(super) fn send_to_first_shards<S: Environment>(context: &mut ShardContext<S>, frame: &[u8]) {
     for peer in context.peers.connected() {
         send_to_first_shard(context, peer, frame);

@@ -9,11 +9,15 @@
 //!
 //! This file has three mechanisms:
 //!
-//! * Each data directory counts its *moves*, and states the count when it connects. After a move, the original
-//!   directory has a lower count, and is refused.
+//! * Each data directory counts its *moves*, and states the count when it connects. The operator's command *confirms* a
+//!   move: it sends the nodes the new count, and the boot id of the process that answered at the new address. The
+//!   original directory keeps its lower count, and is refused.
 //! * `node_locations` lists the addresses that the network layer *probes*: it connects only to find out which process
 //!   answers there.
 //! * `find_copied_node` and `is_suspect` recognise messages from a copy that was recovered by force.
+//!
+//! Moves are counted from cluster version 11 (`Rules::TRUST`) on. `NodeTableCopy` is this node's local node table, and
+//! has nothing to do with copied directories.
 
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeTableCopy;
@@ -32,8 +36,8 @@ use margay_wire::refusal::Refusal;
 /// How long a node counts as recently heard after its connection has ended: ten minutes, which is enough for a reboot.
 const HEARD_LATELY_TICKS: u64 = 60_000;
 
-/// How long after this node's start all other nodes count as recently heard: two seconds, which is enough for all
-/// running nodes to connect.
+/// How long after this node's start `find_copied_node` counts all other nodes as recently heard: two seconds, so that
+/// the running nodes have time to connect.
 const STARTING_TICKS: u64 = 200;
 
 /// Returns the addresses that the network layer of this shard should probe, the peers that it must disconnect, and this
@@ -48,8 +52,9 @@ pub(crate) fn node_locations<S: Environment>(
         .given_up
         .iter()
         .filter(|_| context.facts.shard == ShardId::FIRST);
-    // A node is contested if a process was recently refused under its name. Do not probe it before `Rules::TRUST`. An
-    // older binary would mistake the probe for a peer, and close its existing connection to this node.
+    // A node is contested if a process was recently refused under its name. Probe it only from cluster version
+    // `Rules::TRUST` on. An older binary would mistake the probe for a peer, and close its existing connection to this
+    // node.
     let contested = twins
         .contested(context)
         .into_iter()
@@ -72,8 +77,8 @@ pub(crate) fn node_locations<S: Environment>(
     }
 }
 
-/// Returns the address of `row` as the target of a probe. Any shard may answer there, and none becomes a peer. Several
-/// rows may share a node number, so `key` is used in place of the number.
+/// Returns the address of `row` as the target of a probe. A probe accepts an answer from any shard, and opens no peer
+/// connection. `key` stands in for the node id, because a former node and its successor share an id.
 fn probe_address(key: u16, row: &NodeRow) -> PeerAddress {
     PeerAddress {
         peer: PeerId {
@@ -85,8 +90,11 @@ fn probe_address(key: u16, row: &NodeRow) -> PeerAddress {
     }
 }
 
-/// Returns the rows of the former nodes that may have missed a forced recovery, and so could still form a quorum among
-/// themselves. A row is left out if a current node has taken over its address.
+/// Returns the rows of the former nodes to probe. They may have missed a forced recovery, and so could still form a
+/// quorum among themselves.
+///
+/// These are the nodes that were given up and, if there has been a recovery, also those that were replaced or removed.
+/// A row is left out if a current node has taken over its address.
 pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
     let was_recovered = !table.revision.history.recoveries().is_empty();
     let is_given_up = |row: &&NodeRow| match row.end {
@@ -105,9 +113,9 @@ pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
 }
 
 impl<D: Disk> NodeTableCopy<D> {
-    /// Records the move counts that an operator confirms, and returns all known counts. Fails with `NOT_READY` until
-    /// the counts are durable, so the operator repeats the request. Returns `Ok(None)` if the node's disk format is too
-    /// old to count moves.
+    /// Records the move counts that the operator's command confirms, and returns all known counts. Fails with
+    /// `NOT_READY` until the counts are durable, so the command repeats the request. Returns `Ok(None)` if the node's
+    /// disk format is too old to count moves.
     pub(crate) fn confirm_moves<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -115,7 +123,7 @@ impl<D: Disk> NodeTableCopy<D> {
         repairs: &Repairs,
         MovesConfirm(moves): MovesConfirm,
     ) -> Result<Option<MoveCounts>, Refusal> {
-        // The node could still be rolled back to an older binary. That binary would not send its count, and would be
+        // Until the disk format is raised, the node can be downgraded. The older binary sends no count, and would be
         // refused forever.
         if !system.context.format.covers(Rules::TRUST) {
             return Ok(None);
@@ -125,6 +133,8 @@ impl<D: Disk> NodeTableCopy<D> {
             system.context.facts.boot_id,
         );
         let mut is_changed = false;
+        // Accept a count for this directory only if it names this process, so that the original cannot adopt the copy's
+        // count.
         for confirmed in moves
             .iter()
             .filter(|it| it.incarnation != own || it.life == boot_id)
@@ -182,20 +192,22 @@ pub(crate) fn find_copied_node<S: Environment>(
         it.node != context.node && (tick < STARTING_TICKS || was_heard_lately(context, it.node))
     };
     let is_kept = |row: &&NodeRow| table.members().any(|it| it.incarnation == row.incarnation);
+    // The recoveries in `table` that are new to this node.
     let unknown = table
         .revision
         .history
         .recoveries_since(nodes.revision.history.number())?;
+    // Whether `table` no longer lists this node as a member, for whatever reason.
     let is_given_up = !nodes
         .row_numbered(context.node)
         .is_some_and(|it| is_kept(&it));
-    // The table gives up this node, and shows a move that this node has not heard of. The original of the moved node
-    // may still run at its old address, however long it has been silent.
     let has_moved = |own: &&NodeRow| {
         table
             .row_of(own.incarnation)
             .is_some_and(|it| it.move_count > own.move_count)
     };
+    // If `table` drops this node and shows a move that this node has not heard of, assume a copy. The original of the
+    // moved node may still run at its old address, however long it has been silent.
     if is_given_up && let Some(moved) = nodes.rows.iter().find(has_moved) {
         return Some(moved.node);
     }
@@ -212,8 +224,8 @@ pub(crate) fn find_copied_node<S: Environment>(
             .any(|it| !is_kept(&it))
             .then_some(own),
         Some(keeper) => Some(keeper).filter(is_heard),
-        // The keeper is unknown, so it may be any member in `table`. If this node is a member too, adopting the table
-        // does not make it exit, so accept the table.
+        // The keeper is not in this node's table. If `table` keeps this node as a member, adopting it is harmless.
+        // Otherwise, suspect any member of `table` that was heard recently.
         None if !is_given_up => None,
         None => nodes.rows.iter().filter(is_kept).find(is_heard),
     };
@@ -241,6 +253,6 @@ pub(crate) fn is_suspect<S: Environment>(
         .map_or(0, |it| it.move_count)
         .max(nodes.confirmed_moves(node));
     let is_ahead = counts.moves > moves || counts.recoveries > nodes.recovery_count();
-    // Before `Rules::TRUST`, the node's address is not probed, so the suspicion could never be cleared.
+    // Before cluster version `Rules::TRUST`, the node's address is not probed, so the suspicion could never be cleared.
     is_ahead && context.rules() >= Rules::TRUST && was_heard_lately(context, node)
 }

@@ -1,22 +1,23 @@
 //! Lets a *blank* node, which belongs to no cluster, join a cluster or replace a node whose data directory is lost.
 //!
-//! For a replacement, the operator's command sends two requests, and repeats each until it has taken effect:
+//! Group 0 (the metadata group) records which data directory, identified by its *incarnation*, has which node number.
+//! Each node stores its own identity in a file, its *manifest*. For a replacement, the operator's command sends two
+//! requests, and repeats each until it has taken effect:
 //!
 //! ```text
 //!   Replace ──> leader of group 0   commits that the node number has a new data directory; all nodes then
 //!                                   admit the new directory, and refuse the lost one
-//!   Join ─────> blank node          writes its manifest: the cluster, its node number, and the entry of
-//!                                   group 0 after which it creates replicas of new groups
+//!   Join ─────> blank node          writes its manifest: the cluster, its node number, and the index of the
+//!                                   entry of group 0 that admitted it
 //! ```
 //!
-//! Group 0 is the metadata group, and the manifest is the file with a node's identity.
+//! The new node creates replicas by itself only for groups that are created after that entry. The replicas of the lost
+//! node are replaced like any other lost replica: see `replica::members`. The replica of group 0 comes first, because
+//! the node learns everything else from it.
 //!
-//! The replicas of the lost node are then replaced like any other lost replica: see `replica::members`. The replica of
-//! group 0 comes first, because the node learns everything else from it.
-//!
-//! If the new node restarts before it has that replica, it no longer knows its peers. They send it the node table (the
-//! list of the cluster's nodes) when they connect. Clusters older than cluster version 6 have no node table, so there
-//! the operator must repeat the command.
+//! If the new node restarts before it has that replica, it may no longer know its peers. They send it the node table
+//! (the list of the cluster's nodes) when they connect. Clusters older than cluster version 6 have no node table, so
+//! there the operator must repeat the command.
 
 use super::applied_table;
 use super::requests::{change_nodes, is_connected};
@@ -40,7 +41,7 @@ use margay_wire::refusal::Refusal;
 pub(crate) enum JoinOutcome {
     /// The request is finished, with this answer.
     Answered(NodeReplaced),
-    /// The write of the manifest has started. The node creates no replicas for the entries of group 0 up to this index.
+    /// The write of the manifest has started. The index is that of the entry of group 0 that admitted the node.
     Begun(Index),
     /// The request must be repeated, because another write of the manifest is in progress.
     Waiting,
@@ -190,7 +191,7 @@ fn replace_row<S: Environment>(
     Err(NOT_READY)
 }
 
-/// Returns the information that the data directory `node` needs to join the cluster, or `None` if `table` has no row
+/// Builds the `Welcome` with which the data directory `node` can join the cluster. Returns `None` if `table` has no row
 /// for it.
 pub(super) fn welcome<D: Disk>(
     manifest: &Manifest<D>,

@@ -23,8 +23,9 @@ use margay_wire::admin::{
 use margay_wire::genesis::check_address;
 use margay_wire::refusal::Refusal;
 
-/// How long a node must be silent before it may be removed or replaced although it is still connected. This is needed
-/// because a node that hangs does not close its connections.
+/// How long a connected node must be silent before it may be removed or replaced: three seconds, to which
+/// `is_connected` adds `extra_ticks`. A node that hangs does not close its connections, so an open connection does not
+/// prove that it works.
 const DEAD_TICKS: u64 = 300;
 
 impl<D: Disk> NodeTableCopy<D> {
@@ -104,9 +105,11 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// Handles a request to the leader of group 0 to change the node table, or to show the effect of a change. A real
-/// change is proposed and fails with `NOT_READY`, so that the requester repeats the request until the change is
-/// applied.
+/// Handles a request to the leader of group 0 to change the node table (`Make`), or only to show the effect of a change
+/// (`Plan`).
+///
+/// If a change to be made is not applied yet, this proposes it and fails with `NOT_READY`. The requester repeats the
+/// request until it gets the new table.
 pub(crate) fn change_nodes<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -161,8 +164,8 @@ fn check_change<S: Environment>(
 ) -> Result<Result<(), NodeRefusal>, Refusal> {
     let own = context.facts.incarnation;
     if let NodeChange::Merge { rows, lost } = change {
-        // `Merge` adds the rows that other nodes know, after a forced recovery of group 0. The operator has chosen to
-        // continue from this node's log, so ignore any such row about this node.
+        // After an operator has recovered group 0 by force, `Merge` adds the rows that other nodes know. The operator
+        // has chosen to continue from this node's log, so ignore their rows about this node.
         rows.retain(|row| row.incarnation != own);
         if lost.contains(&own) {
             return Ok(Err(NodeRefusal::Connected));

@@ -6,8 +6,8 @@ use super::Explanation;
 pub(super) const REPLICA_FORGOT: Explanation = Explanation {
     meaning: "Another member remembers that this replica had acknowledged entries or given votes that its disk does \
               not have. An older copy of the data directory was put back, a snapshot of a virtual disk was restored, \
-              or the device lost writes that it had reported as durable. The message names the member that remembers, \
-              and the entry.",
+              or the device lost writes that it had reported as durable. Where they are known, the message names the \
+              member that remembers and the entry.",
     danger: "With its vote, a leader could be elected that lacks commands which were answered. As long as the replica \
              does not count, its group has one member less: a group of three stops if another member is down.",
     done: "The replica takes no part in elections and commits, and answers no queries. It fetches what it lacks from \
@@ -23,12 +23,14 @@ pub(super) const REPLICA_FORGOT: Explanation = Explanation {
 pub(super) const GROUP_SPLIT: Explanation = Explanation {
     meaning: "Two members of a group have different entries at the same index, and both were committed. That happens \
               when more than half of the members forget what they had acknowledged before anybody notices: older \
-              copies of their data directories were put back while the member that remembers was down. One copy is \
-              enough if it is from a time when its node was the only voter. If the member that remembers did not know \
-              yet that its last entries were committed, the message says that they may have been answered.",
+              copies of their data directories were put back while the member that remembers was down. Restoring a \
+              single directory can cause this too, if the copy dates from when that node was the only voter. If it is \
+              unknown whether the last entries were committed, the message says that they 'may have been answered': \
+              clients may have been told that these commands succeeded.",
     danger: "Commands were answered on both sides. Whichever history goes on, commands of the other one are lost.",
-    done: "Margay stopped the group on both members, or only this replica if its entries are not known to be \
-           committed. Nothing was deleted: each keeps its whole log, and takes no state of the others.",
+    done: "Margay stopped the group on both members. It stopped only this replica if its entries are not known to be \
+           committed, or if it is not a voter. Nothing was deleted: each keeps its whole log, and accepts no snapshot \
+           from the others.",
     remedy: "Keep the data directories of all members. `margay recover plan` shows how far each \
              history goes; `margay inspect log --group` reads them. Then choose: `margay recover apply` \
              continues one of them. If the group still has a leader, and you can do without the entries of this \
@@ -50,8 +52,8 @@ pub(super) const GROUP_RECOVERED: Explanation = Explanation {
              a majority of them starts again, they serve it until they meet a survivor.",
     done: "Clients cannot continue their sessions of the group, and learn that the outcome of their commands in flight \
            is unknown. The state machine sees these sessions end later, usually when they time out. The recovery made \
-           this replica the only voter. Each other node gets a new replica as soon as it is connected, and the old one \
-           ends, unless it has entries that this one lacks (M224).",
+           this replica the only voter. Each other node gets a new replica as soon as it is connected. That node's old \
+           replica is removed, unless it has entries that the recovered replica lacks (M224).",
     remedy: "Wait until `margay health` reports no problem. Replace nodes that are lost for good with `margay node \
              replace`.",
     avoid: "Do not start nodes again that were given up as lost.",
@@ -63,23 +65,23 @@ pub(super) const GROUP_RECOVERED: Explanation = Explanation {
 };
 
 pub(super) const STATE_REPLACED: Explanation = Explanation {
-    meaning: "The machine of one replica had stopped (M202, M211) while the others went on, so it got their state. The \
-              replica works again. `margay health` keeps reporting this, also across restarts, until an operator \
-              acknowledges it.",
-    danger: "The cause is still there: a machine that is not deterministic, binaries that differ, faulty memory or a \
-             faulty disk. If this replica led, clients may have got answers from the state that is gone.",
+    meaning: "The state machine of one replica had stopped (M202, M211) while the others went on, so its state was \
+              replaced with theirs. The replica works again. `margay health` keeps reporting this, also across \
+              restarts, until an operator acknowledges it.",
+    danger: "The cause is still there: a state machine that is not deterministic, binaries that differ, faulty memory \
+             or a faulty disk. If this replica led, clients may have got answers from the state that is gone.",
     done: "Margay compared the history of this replica's log with its leader's, found no difference, and replaced the \
            state.",
-    remedy: "Read in the log of that node why the machine stopped, and remove the cause. Then clear the report with \
-             `margay group acknowledge GROUP`.",
-    avoid: "Do not acknowledge it by a script: nobody would notice a machine that stops again and again.",
+    remedy: "Read in the log of that node why the state machine stopped, and remove the cause. Then clear the report \
+             with `margay group acknowledge GROUP`.",
+    avoid: "Do not acknowledge it by a script: nobody would notice a state machine that stops again and again.",
     concerns: &["margay group acknowledge", "M202", "M211"],
 };
 
 pub(super) const COMMANDS_MAY_BE_LOST: Explanation = Explanation {
-    meaning: "This replica deleted its last entries for a new leader, as it does with entries that were never \
-              committed. Later it learnt that a member had started with an older copy of its disk, and had taken part \
-              in an election before anybody could tell it. So those entries may have been committed.",
+    meaning: "This replica truncated its log to match a new leader's, as it does with entries that were never \
+              committed. Later it learnt that a member had started with an older copy of its disk, and had voted \
+              before the rollback was detected. So the deleted entries may have been committed.",
     danger: "Commands that were answered in the last second before this node went down, or was cut off, may be lost.",
     done: "The group goes on with the history of the others. `margay health` keeps reporting this, also across \
            restarts, until an operator acknowledges it.",

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// What should get better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Goal {
-    /// A lower p99, best at the --rate that you expect.
+    /// Lower p99 latency; set --rate to your expected load.
     Latency,
     /// More operations a second; with --rate, less processor time for each.
     Throughput,
@@ -27,7 +27,7 @@ pub(crate) struct Tuning {
     #[arg(long, value_enum)]
     pub(crate) goal: Goal,
 
-    /// Longest time for all of it
+    /// Time limit for the whole tuning
     #[arg(long, default_value = "10m", value_parser = time)]
     pub(crate) time: Duration,
 
@@ -43,7 +43,7 @@ pub(crate) struct Tuning {
     #[arg(long = "try", value_name = "KEY=VALUE,..", value_parser = setting)]
     pub(crate) tries: Vec<Setting>,
 
-    /// Latencies that the result must keep, such as p99=10ms; otherwise end with 10
+    /// Latency limits, such as p99=10ms; exit with code 10 if the result misses one
     #[arg(long, value_name = "PERCENTILE=TIME,..", value_delimiter = ',')]
     #[arg(value_parser = Condition::of_objective)]
     pub(crate) slo: Vec<Condition>,

@@ -12,8 +12,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadAt {
-    /// The leader. For a query without a session, `Options::read_from` chooses the replica instead, and its default is
-    /// the leader.
+    /// The default. A session reads at the leader. A query without a session follows `Options::read_from`, which also
+    /// defaults to the leader.
     #[default]
     Leader,
     /// A member other than the leader, which may be a passive (non-voting) replica. Clients spread their reads over
@@ -30,14 +30,14 @@ pub enum ReadAt {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Renewal {
-    /// The client renews the session eight times per session timeout. That costs about four log entries per timeout,
-    /// which all sessions of the group share. The session is suspended when the group has had no leader for about half
-    /// of the timeout.
+    /// The client renews the session eight times per session timeout. The leader confirms the renewals of all sessions
+    /// of the group in batches, with about one log entry per quarter of the timeout. The session is suspended when the
+    /// group has had no leader for about half of the timeout.
     #[default]
     Steady,
-    /// The client renews the session ten times per session timeout. That costs at most twenty log entries per timeout,
-    /// for all sessions of the group together. Without a leader, the session stays open for about three quarters of the
-    /// timeout.
+    /// The client renews the session ten times per session timeout. The leader confirms the renewals of all sessions of
+    /// the group in batches, with at most one log entry per twentieth of the timeout. Without a leader, the session
+    /// stays open for about three quarters of the timeout.
     Eager,
 }
 
@@ -65,6 +65,8 @@ pub struct Strategy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct IdempotencyKey {
+    // A key is implemented as a session. The key's name is the client id, its fingerprint determines the attempt, and
+    // its lifetime is the timeout.
     pub(crate) client: ClientId,
     pub(crate) attempt: u64,
     pub(crate) timeout_ms: u32,

@@ -1,5 +1,6 @@
 //! Default values for fields that are omitted from the JSON form of an operation. The fields name these functions in
-//! `#[serde(default = "...")]`. A field that selects the data to delete has no default.
+//! `#[serde(default = "...")]`. Fields that select what to delete have no default, so that an omission cannot delete
+//! the wrong data.
 
 use crate::kv::At;
 use crate::map::Reach;

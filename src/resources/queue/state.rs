@@ -1,6 +1,6 @@
 //! Defines the *residual* of the `queue` machine, which is the part of its state that goes into checkpoints. The
-//! residual records what has happened to items since their push. It has no record of an item that was never taken, and
-//! the contents of all items are in `store`.
+//! residual records what has happened to items since their push. It has no per-item records for items that were never
+//! taken. The contents of all items are in `store`.
 //!
 //! A *run* consists of the items that were pushed to one queue between two purges. A lease is identified by its *fence*
 //! (fencing token). Times are log times, which are readings of the group's replicated clock.
@@ -15,7 +15,7 @@ use core::cmp::Reverse;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// Selects either the waiting or the dead items of a queue.
+/// Selects either the live or the dead items of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Lane {
     /// The name of the queue.
@@ -35,6 +35,8 @@ pub(super) struct Pile {
 }
 
 impl Pile {
+    /// Creates an empty pile for the log entry at `index`. The pile's id combines that log index with `dead`, so the
+    /// two piles of a new queue get different ids.
     pub(super) fn new(index: u64, dead: bool) -> Self {
         let id = index * 2 + u64::from(dead);
         Self {
@@ -119,15 +121,15 @@ pub(super) enum DeferredTask {
     DropRun(Name, Key),
     /// Releases the items of this purged pile.
     DropPile(Name, u64),
-    /// Updates the count of delayed items when the delay of a push to this queue is over. A query could not work that
-    /// out itself, because it sees only the time of the last log entry.
+    /// Lowers the count of delayed items when a delayed push to this queue becomes due. Queries see only the time of
+    /// the last log entry, so without this task they would see a stale count in an idle group.
     CountDue(Name),
     /// Updates the count of delayed items when the delay of a returned item is over. The numbers are the ids of the
     /// pile and the item.
     EndDelay(Name, u64, u64),
 }
 
-/// The part of [`Queues`](super::Queues) that a checkpoint holds.
+/// The checkpointed state that all versions of [`Queues`](super::Queues) have. Version 2 adds `Notes`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct State {
     pub(super) queues: shared::Map<Name, Queue>,
@@ -245,11 +247,11 @@ impl State {
 /// The state that version 2 of the `queue` machine added to its checkpoints.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Notes {
-    /// The ids of the items that returned because their worker's lease or session ended. One of them may have crashed
-    /// the worker.
+    /// The ids of the items that returned because their worker's lease or session ended, except for dead items. One of
+    /// these items may have crashed the worker.
     pub(super) suspects: shared::Map<u64, ()>,
-    /// The era of the log entries from each index on. Entries before the first index count as part of the first era. A
-    /// group begins a new era when its log indexes may have gone back, as after a restore.
+    /// A group begins a new *era* when its log indexes may repeat, as after a restore. This maps the first recorded log
+    /// index of each era to the era's number. Entries before the lowest index count as part of the first recorded era.
     eras: shared::Map<u64, u32>,
 }
 
@@ -265,7 +267,8 @@ impl Notes {
         }
     }
 
-    /// Returns the unique key of the item with this id, or `None` if no era has been recorded yet.
+    /// Returns the `ItemKey` (era and id) that uniquely identifies the item with this id, or `None` if no era has been
+    /// recorded yet.
     pub(super) fn key_of(&self, id: u64) -> Option<ItemKey> {
         let index = id / BATCH_ITEMS_MAX as u64;
         let (_, era) = self

@@ -7,8 +7,8 @@
 //!   larger than several segments (log files).
 //! * `mistaken`: clients use it like any other, but its machine has a deliberate bug.
 //! * `shelf`, `pallets`, `rental`: their machines retain log entries as part of their state.
-//! * `herald`: its machine, `Publisher`, has events and timers. The runs that begin with the newest cluster version
-//!   have it.
+//! * `herald`: its machine, `Publisher`, has events and timers. It exists only in runs that start at the newest
+//!   cluster version.
 //!
 //! The optional keyspaces are drawn with their own random generators, so they do not shift the run's other random
 //! choices.
@@ -64,7 +64,8 @@ pub(crate) fn plan_usual(
 /// The optional keyspaces of a run. A field is `None` or empty if the run does not have that keyspace.
 #[derive(Clone, Debug)]
 pub(crate) struct OptionalKeyspaces {
-    /// The options of the keyspace `idle`. They set only the size of its state, and no bug.
+    /// The options of the keyspace `idle`. It runs the same machine as `mistaken`, because that machine can pad its
+    /// state. These options set only the size of the padding, and turn on no bug.
     idle: Option<MistakePlan>,
     /// The options of the keyspace `mistaken`, which name its deliberate bug.
     mistaken: Option<MistakePlan>,
@@ -153,8 +154,8 @@ fn draw_mistaken(
     (node_count > 1 || !is_of_one).then_some(mistake_plan)
 }
 
-/// Plans the keyspace whose machine has events and timers. If `does_pause` is set, the machine pauses in the middle of
-/// some entries.
+/// Plans the keyspace whose machine has events and timers. If `does_pause` is set, the machine yields while it applies
+/// some entries, and continues them in a later call.
 pub(crate) fn plan_publisher(operator: &mut Operator, does_pause: bool) {
     plan_plain(operator, PUBLISHER, Vec::from_iter(does_pause.then_some(1)));
 }

@@ -21,15 +21,18 @@ use margay_wire::admin::{ConfirmedMove, MovesConfirm, NodeRow, NodeTable, Status
 use std::slice::from_ref;
 use std::time::Duration;
 
-/// How long to wait for a node to store the new counts, or for a moved node to find a leader. The node may be down.
+/// How long to wait for the members to store the new counts when these are sent to all of them, or for a moved node to
+/// find a leader. The timeout is short because a node may be down.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How much longer the other shards (threads) of a moved node may need to contact their groups, after its replica of
-/// group 0 (the metadata group) has found a leader.
+/// The extra wait for a moved node to detect a *rollback*, which means that its directory is an outdated copy. After
+/// its replica of group 0 (the metadata group) has found a leader, its other shards (threads) may need this much longer
+/// to contact their groups.
 const ROLLBACK_CHECK_DELAY: Duration = Duration::from_millis(500);
 
-/// Confirms the moves of the nodes in `found`: sends the move counts from `table` first to each moved node, and then to
-/// all members. Only warns if a moved node or the cluster is too old for move counts.
+/// Confirms the moves of the nodes in `found`, which pairs each moved node's row with its new address. Sends the move
+/// counts from `table` first to each moved node, and then to all members. Only warns if a moved node or the cluster is
+/// too old for move counts.
 ///
 /// # Errors
 /// Fails in these cases:
@@ -107,8 +110,8 @@ pub(super) fn require_intact_copies(
             format!("the old directory of node {}", row.node),
         );
         policy.check(&what, lost.known.into_iter())?;
-        // For these groups, no other node can verify that the copy is complete. That is true of every move of a group's
-        // only member, so it must be a warning and not a refusal.
+        // `lost.possible` lists the groups for which no other node can verify that the copy is complete. That is true
+        // of every move of a group's only member, so it must be a warning and not a refusal.
         let warning = LossPolicy {
             is_accepted: true,
             ..policy
@@ -120,8 +123,8 @@ pub(super) fn require_intact_copies(
     })
 }
 
-/// Gives the moved node at `address` time to detect that its directory is an outdated copy. The node detects that as
-/// soon as it reaches the other members of its groups.
+/// Gives the moved node at `address` time to detect a rollback (that its directory is an outdated copy). The node
+/// detects that as soon as it reaches the other members of its groups.
 fn await_rollback_check(address: &str) {
     let request = StatusRequest {
         from_group: GroupId::SYSTEM,

@@ -49,9 +49,9 @@ impl CatchUps {
 }
 
 impl Group {
-    /// Returns whether a request of the Raft core must go through a catch-up instead of being sent directly. That is
+    /// Returns whether a request of the Raft core must go through a catch-up even if its entries are in memory. That is
     /// the case if the follower lacks many committed entries, or if sending directly would break the order of an
-    /// existing catch-up.
+    /// existing catch-up. For entries that are only on disk, the caller uses a catch-up regardless of this result.
     pub(crate) fn needs_catch_up(&self, to: ReplicaNumber, append: &AppendEntries) -> bool {
         let (begin, committed) = (append.previous.index, self.replica.commit_index());
         let lacking = committed.number().saturating_sub(begin.number());
@@ -78,8 +78,9 @@ impl Group {
         }
     }
 
-    /// Called when reading a piece from disk has failed. Ends the catch-up. If the log still contains the entries, only
-    /// another leader can send them, so this replica transfers its leadership if possible.
+    /// Called when reading a piece from disk has failed. Ends the catch-up. Unless the entries were compacted away,
+    /// this replica's copy of them is unreadable. It then transfers its leadership if possible, so that another replica
+    /// can send them.
     pub(crate) fn on_piece_unreadable<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -109,8 +110,8 @@ impl Leader<'_> {
         let growth = LogGrowth::new(self.replica.last_index(), context.now_ns);
         if let Some(catch_up) = self.catch_up_of(to) {
             catch_up.on_request(append);
-            // Check here whether commits have stalled. While the catch-up waits in a long queue, no other code would
-            // notice that commits depend on this follower.
+            // Keep the record of commit progress current while the catch-up is queued. If commits stall meanwhile, they
+            // may depend on this follower, and the catch-up can then bypass the pacer when its turn comes.
             let _ = self.update_growth(context.now_ns, to);
         } else {
             self.state
@@ -237,7 +238,7 @@ impl Leader<'_> {
                 }
                 catch_up.on_sent(Position { term, index: last });
             }
-            // The log was truncated past this entry during the read. The follower then gets a checkpoint, or requests
+            // The log was compacted past this entry during the read. The follower then gets a checkpoint, or requests
             // entries that the log still contains.
             (None, _) | (_, None) => self.state.catch_ups.end(to),
         }
@@ -308,7 +309,7 @@ impl Leader<'_> {
 
     /// Called when a piece has been read from disk. Sends the piece if both of these hold:
     ///
-    /// * This replica still leads in the same term, so its log still has these entries.
+    /// * This replica still leads in the same term, so these entries have not been overwritten.
     /// * The catch-up has not started over during the read.
     pub(crate) fn on_piece_loaded<S: Environment>(
         &mut self,

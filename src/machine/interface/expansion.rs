@@ -66,6 +66,7 @@ where
     Ok(())
 }
 
+/// Checks that the command decodes, and returns the maximum size of its output in bytes.
 #[inline]
 pub fn check<'a, M, C>(bytes: &'a [u8]) -> Result<usize, Unfit>
 where

@@ -71,7 +71,7 @@ pub enum Trial {
     ShortMemory,
     /// An operator changes the size limit of a `map` machine to values that the clients' writes reach.
     Options,
-    /// The test machine with events and timers pauses in the middle of some entries, and continues them later.
+    /// The test machine that uses events and timers sometimes stops partway through an entry, and resumes it later.
     Pauses,
     /// The memory of all nodes is fragmented, so they rebuild their machines from checkpoints to defragment it.
     Holes,

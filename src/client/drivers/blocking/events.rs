@@ -46,7 +46,7 @@ impl<E: DecodeOwned> Events<E> {
         self.until(timeout, |_| true)
     }
 
-    /// Returns an iterator over the events that arrive within `timeout` from now.
+    /// Returns an iterator that yields events until `timeout` has passed, counted from this call.
     pub fn within(&mut self, timeout: Duration) -> impl Iterator<Item = Result<E, EventError>> {
         let begun_ns = crate::clock::now_ns();
         core::iter::from_fn(move || {

@@ -7,6 +7,7 @@ use margay_engine::codes::{Code, Failure};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
+/// The summary of an import. It has no values, because `read` always fails.
 #[derive(Serialize)]
 pub(super) enum Summary {}
 
@@ -20,6 +21,8 @@ impl Summary {
     }
 }
 
+/// Returns `path` if it is a file. Unlike the version with the feature `etcd`, it does not recognize an etcd data
+/// directory.
 pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
     path.is_file().then(|| path.to_owned())
 }

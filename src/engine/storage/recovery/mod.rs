@@ -10,12 +10,12 @@
 //!
 //! ```text
 //!   manifest ──> segments ──read──> bytes ──scan──> all batches with intact headers, including stale ones
-//!                                                             │ chain: select those that belong to the log
-//!                                                             v
-//!   groups <──verdict── merged groups <──merge── facts <──── the log: torn tail cut off, damage identified
-//!                                                             │ restart
-//!                                                             v
-//!                        segments synced · manifest updated · restart batch durable ──> Log
+//!      ┌──────────────────────────────────────────────┘
+//!      v chain: select those that belong to the log, cut off the torn tail, identify damage
+//!   the log ──> decoded records ──merge──> state of each group ──> verdict on whether each replica may serve
+//!      │ restart
+//!      v
+//!   segments synced · manifest updated · restart batch durable ──> Log
 //! ```
 //!
 //! `reading` turns bytes into batches and records. `analysis` builds on it, and decides which batches belong to the log
@@ -158,6 +158,8 @@ fn refuse_damage_without_peers(
     }
 }
 
+/// Opens the segments and builds the contents of the recovered log. `cancelling_segments` names the segments with
+/// records that may cancel older records, such as truncations.
 async fn contents<D: Disk>(
     files: LogFiles<D>,
     outcome: RestartOutcome,
@@ -169,8 +171,8 @@ async fn contents<D: Disk>(
     let is_held = groups
         .iter()
         .any(|group| group.status != GroupStatus::Serves);
-    // If the batches of a lost segment are unknown, the next recovery could mistake a freed segment for a lost one. The
-    // log must then free segments oldest first.
+    // If a segment is lost and it is unknown which batches it held, the log must free segments oldest first. Freeing a
+    // segment out of order would leave a gap that the next recovery could mistake for lost batches.
     let has_unidentified_loss = outcome.roles.has_unidentified_loss;
     let segments = outcome
         .roles

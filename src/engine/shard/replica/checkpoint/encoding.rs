@@ -47,7 +47,6 @@ pub(super) struct FlowControl {
 
 /// The capacity of each of the encoder's two output queues: one to the log, and one to the trial. The encoder blocks
 /// while either queue is full.
-/// Test: `an_encoder_whose_pieces_nobody_takes_ends`.
 const PIECES_WAITING_MAX: usize = 4;
 
 /// One item of an encoder's output.
@@ -141,6 +140,7 @@ impl EncodeJob {
 
     /// Encodes the state and sends the pieces, blocking while the queue is full. Returns early if the receiver is
     /// dropped.
+    /// Test: `an_encoder_whose_pieces_nobody_takes_ends`.
     ///
     /// The first trial, `Host::try_checkpoint`, needs no second copy of the state in memory, but it may reject a valid
     /// checkpoint. If it fails, the state is encoded again for a full trial with `restore`.
@@ -429,7 +429,7 @@ mod tests {
         }
     }
 
-    /// This binary has version 2 of the machine, and version 1 is in force.
+    /// A machine of which this binary implements version 2, while the cluster still runs version 1.
     struct Raised(shared::Map<u64, [u64; 4]>);
 
     operations! { Raised { command 1 Nothing; residual } }

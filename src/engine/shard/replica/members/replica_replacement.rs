@@ -15,7 +15,8 @@
 //! voter on its node. The configuration itself thus shows that a replacement is in progress, and any leader continues
 //! it. Otherwise a group could be left with a dead voter because an operator closed a terminal.
 //!
-//! If the old replica is itself a learner, it is replaced in a single step. The new learner inherits its intent.
+//! If the old replica is itself a learner, it is replaced in a single step. The new learner inherits its intent, except
+//! that `Demoted` becomes `Passive`.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::parts::Environment;
@@ -38,15 +39,20 @@ const NOT_READY: Refusal = Refusal::NotReady {
 /// A replacement in progress: the new replica, and the old replica on the same node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PendingReplacement {
-    /// The replica that is being replaced. It is `None` if a forced recovery has removed it, that is, if an operator
-    /// let the group continue without its quorum.
+    /// The replica that is being replaced. `all_of` sets it to `None` if the node of `new` has no old voter. That
+    /// happens if a forced recovery (an operator let the group continue without its quorum) has removed that voter, or
+    /// if `new` is an ordinary learner that is being promoted. `invite_all` does not need this field, and leaves it
+    /// `None`.
     old: Option<Member>,
     new: Member,
 }
 
 impl PendingReplacement {
-    /// Returns the replacements that are in progress in `configuration`. There is only one at a time, unless a second
-    /// voter was lost meanwhile, or a forced recovery has reduced the group to one replica.
+    /// Returns the replacements that are in progress in `configuration`. There can be several if a second voter was
+    /// lost meanwhile, or if a forced recovery has reduced the group to one replica.
+    ///
+    /// In a joint configuration, the result has an item for every joining voter, even for an ordinary learner that is
+    /// being promoted.
     fn all_of(configuration: &Configuration) -> Vec<Self> {
         let (from, to) = if configuration.is_joint() {
             (&configuration.outgoing_voters, &configuration.voters)
@@ -114,9 +120,8 @@ impl Group {
             .as_leader()
             .is_some_and(|leader| leader.is_silent_at(node))
         {
-            // The replica number from a damaged log may be out of date, and only a learner is sure to keep its number
-            // for as long as it exists. So use the number only if it names a current learner. Otherwise the request
-            // applies to the node's current replica.
+            // The damaged log may name a replica that has since been replaced. So use the number only if it names a
+            // current learner. Otherwise the request applies to the node's current replica.
             let learners = &self.replica.configuration().learners;
             let replica = replica.filter(|it| learners.iter().any(|learner| learner.number == *it));
             let request = ReplicaReplace {
@@ -210,8 +215,9 @@ impl Leader<'_> {
         Ok(Plan::Begin(PendingReplacement { old, new }))
     }
 
-    /// Returns whether `exchange` must be restarted with the highest replica number, which gives it priority. That is
-    /// the case if all of these hold:
+    /// Returns whether the replacement `exchange` must be restarted under a new replica number. A restart moves it to
+    /// the front, because the pending replacement with the highest number goes first. It is needed if all of these
+    /// hold:
     ///
     /// * It waits for a newer replacement.
     /// * Its new replica does not respond yet.
@@ -241,8 +247,8 @@ impl Leader<'_> {
         if context.versions.rules() < Rules::HEALING {
             return Ok(Err(ReplaceRefusal::RulesNeeded(Rules::HEALING)));
         }
-        // A voter that still responds cannot be replaced while another voter is lost. So the replacement of a
-        // responsive voter may be postponed in favour of a silent replica on `node`.
+        // Another pending replacement can wait if its old voter still counts for a quorum and the replica on `node` is
+        // silent.
         let can_wait = |learner: &Member| {
             let mut voters = configuration.voters.iter();
             self.is_silent_at(node)
@@ -339,7 +345,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Describes the progress of a replacement for the health report. Returns `None` if no replacement is in progress.
+    /// Describes the progress of a replacement for the health report. In a joint configuration, the ordinary promotion
+    /// of a learner also counts as a replacement. Returns `None` if neither is in progress.
     pub(crate) fn describe_replacement(&self) -> Option<String> {
         let all = PendingReplacement::all_of(self.replica.configuration());
         let exchange = *all.first()?;
@@ -431,7 +438,7 @@ mod tests {
         members.iter().map(member).collect()
     }
 
-    /// A new leader knows nothing else.
+    /// A new leader must recognize a replacement from the configuration alone.
     #[test]
     fn the_configuration_says_which_replica_takes_whose_place() {
         let voters = members(&[(1, 1), (2, 2), (3, 3)]);

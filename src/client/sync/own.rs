@@ -25,15 +25,15 @@ impl<M: Machine> OwnSession<M> {
     }
 
     /// Submits a command, and returns a handle to its outcome without waiting. Commands are applied in the order of
-    /// their submission, but a command that fails does not stop the later ones. The command fails with `QueueFull` if
-    /// too many commands are waiting to be sent.
+    /// their submission, but a command that fails does not stop the later ones. If too many of the session's commands
+    /// are waiting to be sent, `submit` succeeds and the returned call fails with `QueueFull`.
     ///
     /// If waiting for the returned call gives `Fate::UnderWay`, the outcome is not known yet. You can then wait again,
     /// for as long as the session is open.
     ///
     /// # Errors
-    /// Fails if the session or the client has ended, or if the client's request queue is full. The command was then not
-    /// accepted.
+    /// Fails if the session or the client has ended, if the command cannot be encoded, or if the client's request queue
+    /// is full. The command was then not accepted.
     pub fn submit<C: Command<M>>(&self, command: &C) -> Result<Call<C::Output>, ClientError> {
         if let SessionState::Ended(why) = self.state() {
             return Err(ClientError::Refused(why));
@@ -43,7 +43,7 @@ impl<M: Machine> OwnSession<M> {
     }
 
     /// Cancels a submitted command. The call then fails with `Refused(Skipped)`, or returns the command's output if the
-    /// cancellation came too late. Before that, the call may report `Fate::UnderWay` once more.
+    /// cancellation came too late. Wait for the call to learn the outcome. If that gives `Fate::UnderWay`, wait again.
     ///
     /// # Errors
     /// Returns `NotReached` if the client has ended, and `QueueFull` if the client's request queue is full.

@@ -51,8 +51,8 @@ pub(crate) struct ClusterSnapshot {
     /// Each answering node's report on its connections and on pending changes of voters. Nodes of older versions are
     /// missing.
     pub(super) quorums: BTreeMap<NodeId, QuorumsReport>,
-    /// Each answering node's report on its cluster settings and its door (etcd proxy). Nodes of older versions are
-    /// missing.
+    /// Each answering node's report on its services: founding the cluster, the etcd proxy and the JSON gateway. Nodes
+    /// of older versions are missing.
     pub(crate) services: BTreeMap<NodeId, ServiceState>,
     /// The newest node table that any node has. It holds the state of each node, such as joining, draining or gone.
     pub(super) table: Option<NodeTable>,
@@ -285,7 +285,9 @@ impl ClusterSnapshot {
     }
 
     /// Returns the endpoints that disagree with the cluster about its history, which is its list of forced recoveries.
-    /// Only endpoints that lead to no node of the map are checked.
+    ///
+    /// Checks only the endpoints that differ, as strings, from the contact addresses of all nodes in the map. A node
+    /// that a recovery gave up may still run at such an endpoint.
     fn find_history_conflicts(
         &self,
         endpoints: &[String],

@@ -23,8 +23,9 @@ fn distribution_of(restore: &KeyspaceRestore) -> KeyDistribution {
 impl System {
     /// Returns the answer to a request whose keyspace name is taken, or `None` if the name is free.
     ///
-    /// The answer `Existed` lets the request resume an earlier restore. It is given only if the existing keyspace
-    /// satisfies the request in its states, its era, its distribution of keys and its number of replicas.
+    /// The answer `Existed` lets the request resume an earlier restore. It is given only if the existing keyspace was
+    /// seeded with the same state hashes, opens in a late enough era, and distributes its keys as requested. If the
+    /// request names a number of replicas, that must match too.
     fn answer_if_taken(&self, restore: &KeyspaceRestore) -> Option<KeyspaceRestored> {
         let asked = &restore.asked;
         let known = self.keyspaces.get(&asked.name)?;
@@ -60,12 +61,16 @@ impl System {
 
     /// Returns the era in which a restored keyspace opens for clients.
     ///
-    /// Any other keyspace, existing or deleted, may stem from the same backup, so the era is above the eras of all of
-    /// them. The exception is the keyspace named in `restore.beside`, which the same command has restored. It is known
-    /// to have a different source, so the two may share an era.
+    /// Any other keyspace, existing or deleted, may be the original or an earlier restore of the same data. The era
+    /// must therefore be above the eras of all of them.
     ///
-    /// Before it opens, the keyspace runs in the preceding `CLOSED_ERAS` eras. Those may overlap with the eras of other
-    /// keyspaces, because no client gets a fencing token in them.
+    /// The exception is that keyspaces from one run of the restore command hold different data, and may share an era.
+    /// `restore.beside` names one of them. Its first era is reused if that is high enough, ignoring all existing
+    /// keyspaces with the same first era.
+    ///
+    /// The keyspace starts `CLOSED_ERAS` eras earlier, closed to clients, so that a forced recovery (which advances the
+    /// era by one) does not open it. The closed eras may overlap with the eras of other keyspaces, because no client
+    /// gets a fencing token in them.
     fn opening_era(&self, restore: &KeyspaceRestore) -> u32 {
         let own = self.eras.next_era_for(&restore.asked.name).max(restore.era);
         let least = own

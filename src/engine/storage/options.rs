@@ -40,13 +40,15 @@ pub struct LogOptions {
     /// The number of preallocated (spare) segments to keep ready. This excludes the *reserve*, a further spare that is
     /// set aside for votes and checkpoints on a full disk.
     pub spares: usize,
-    /// Whether the log keeps extra spares for the next checkpoints (snapshots) of its groups, if these need more than
-    /// half a segment. Commands are then refused before they would use up those spares.
+    /// Whether the log keeps extra spares, beyond `spares` and the reserve, for the next checkpoints (snapshots) of its
+    /// groups. This applies only if the checkpoints together need more than half a segment. Commands are then refused
+    /// before they would use up the extra spares.
     pub reserves_checkpoints: bool,
     /// The most segments that the log may have, including spares and the reserve.
     pub segments_max: usize,
-    /// The idle time that a caller of `Log::on_idle` must report before the log writes a witness to confirm its last
-    /// batches. The shard always reports one tick, so a greater value disables these writes.
+    /// How long the log must be idle before it writes a witness, a record that confirms its last batches. The shard
+    /// always passes one tick (10 ms) to `Log::on_idle` as the idle time, so a setting above 10 ms turns these writes
+    /// off.
     pub witness_idle: Duration,
     /// The pause after each write while a spare segment is filled with zeros. Unneeded segments are deleted piece by
     /// piece, with pauses that are derived from this one.
@@ -73,7 +75,7 @@ impl Default for LogOptions {
 }
 
 impl LogOptions {
-    /// Returns options for tests and simulations: segments of 256 KiB, batches of 64 KiB, and records of 16 KiB.
+    /// Returns options for tests: segments of 256 KiB, batches of 64 KiB, and records of 16 KiB.
     #[must_use]
     pub fn small() -> Self {
         Self {

@@ -268,7 +268,8 @@ impl Watch {
         let asked = *changes;
         kv.ask(&asked, self.level(), |page| {
             let page = match page {
-                // A new session may read from a replica that lags behind the previous replica.
+                // After a reconnect, the replica may not have reached the watch's position yet. Treat that as no new
+                // changes, and ask again later.
                 Err(Refused::FutureRevision) => return Ok(true),
                 page => page.map_err(|why| kv.refused(why))?,
             };

@@ -7,8 +7,8 @@ use prost::Message;
 const PUT: i32 = 0;
 const DELETE: i32 = 1;
 
-/// The kind of a placeholder event that has only a key and a revision. Its long values were not fetched, because no
-/// watcher wanted them. Such an event is never sent to a client.
+/// The kind of a placeholder event. It stands for a change to an unwatched key whose value would have needed a further
+/// request to fetch. It has only the key and the revision, and is never sent to a client.
 pub(super) const OMITTED: i32 = -1;
 
 #[derive(Clone)]
@@ -16,7 +16,7 @@ pub(super) struct Event {
     pub(super) kind: i32,
     pub(super) key: Bytes,
     pub(super) revision: u64,
-    /// The length of the new or the previous value, whichever is longer.
+    /// The length of the new or the previous value, whichever is longer. It is `usize::MAX` for a placeholder.
     pub(super) value_bytes: usize,
     encoded: EncodedEvent,
     /// The offset in `encoded` at which the key's previous version begins. That is the last field, so it can be cut
@@ -68,6 +68,7 @@ impl Event {
         size_of::<Self>() + self.key.len() + self.encoded.encoded_len()
     }
 
+    /// Returns the encoded event. `has_previous` says whether to keep the key's previous version in it.
     pub(super) fn into_encoded(self, has_previous: bool) -> EncodedEvent {
         match has_previous {
             true => self.encoded,

@@ -164,7 +164,8 @@ impl Member {
         let is_leader = group.leader == Some(member.node);
         // For the leader itself, the durable index of its own log serves as the match index.
         let own = status.filter(|_| is_leader).map(|own| own.durable);
-        let chain = chains.applied(member.node);
+        // During a replacement two members share a node, and the reports of that node are about only one of them.
+        let chain = status.and(chains.applied(member.node));
         let kept = status.and(kept.0.get(&member.node));
         Self {
             replica: member.replica.map(|replica| replica.number()),

@@ -234,6 +234,6 @@ mod tests {
         );
         let one = Problems::sorted(vec![unknown(2)]).expect("there is one");
         let text = Failure::from(one).to_string();
-        assert!(!text.contains("more of"), "{text}");
+        assert!(!text.contains("more problem"), "{text}");
     }
 }

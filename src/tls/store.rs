@@ -29,7 +29,7 @@ pub struct Store {
     file_state: Mutex<FileState>,
     /// The current credentials, and the reason why the files were last rejected, if they were.
     state: Mutex<(Arc<Credentials>, Option<FileError>)>,
-    /// The addresses at which this side is reached. A renewed certificate must stay valid for their hosts.
+    /// The addresses at which others reach this process. A renewed certificate must stay valid for their hosts.
     addresses: Mutex<Vec<String>>,
 }
 
@@ -150,8 +150,9 @@ impl Store {
         Ok(new)
     }
 
-    /// Returns the reason why clients that accept the `old` certificate would refuse the `new` one, if any. The reason
-    /// is a phrase that continues the words "the certificate".
+    /// Returns a reason to reject `new` if it has lost a host or the server usage that clients are known to need. Other
+    /// changes, such as a different issuer, are not detected. The reason is a phrase that continues the words "the
+    /// certificate".
     fn regression(&self, old: &Certificate, new: &Certificate) -> Option<String> {
         let addresses = lock(&self.addresses).clone();
         let named: Vec<&String> = addresses.iter().filter(|it| old.is_for(it)).collect();
@@ -164,8 +165,9 @@ impl Store {
         if old.is_for_servers() && !new.is_for_servers() {
             return Some("lacks the extended key usage for servers".to_owned());
         }
-        // A server that listens on all addresses does not know the name by which it is reached. In that case, require
-        // that the new certificate keeps at least one host of the old one.
+        // If the old certificate matches none of the addresses, as when the server listens on 0.0.0.0, the name that
+        // clients use is unknown. In that case, require that the new certificate keeps at least one host of the old
+        // one.
         let keeps_one = old.hosts().is_empty()
             || old
                 .hosts()

@@ -1,6 +1,6 @@
 //! Keeps the sessions of the Tokio client.
 //!
-//! All handles of a client share one session in each group, which the first call that needs it opens. A program can
+//! All handles of a client share one session per group. The first call that needs the session opens it. A program can
 //! also open an `OwnSession` for its exclusive use, which is held by an `OwnSessionGuard`.
 
 use crate::calls::status::SessionStatus;
@@ -24,8 +24,10 @@ type SessionSlot = Arc<tokio::sync::Mutex<Option<Session>>>;
 pub(super) struct Sessions(Mutex<BTreeMap<GroupId, SessionSlot>>);
 
 impl Sessions {
-    /// Returns the shared session of a group, and opens it if there is none. Calls through the returned handle time out
-    /// at `until_ns`.
+    /// Returns the shared session of a group, and opens it if there is none. Waits at most until `until_ns`.
+    ///
+    /// Each call through the returned handle has a timeout of the time that was left until `until_ns`. If this function
+    /// opens the session, that time is measured before the opening, so even an immediate call can outlast `until_ns`.
     pub(super) async fn open(
         &self,
         client: &Client,

@@ -43,7 +43,7 @@ pub(crate) struct Globals {
     /// What the endpoints have said about their cluster.
     #[arg(skip)]
     chosen: Option<ChosenCluster>,
-    /// The endpoints of nodes that the newest history among the endpoints has given up.
+    /// The endpoints whose nodes a forced recovery has given up, according to another endpoint.
     #[arg(skip)]
     given_up: Vec<String>,
 
@@ -51,7 +51,7 @@ pub(crate) struct Globals {
     #[arg(skip)]
     others: Vec<String>,
 
-    /// Addresses that `addresses` omits.
+    /// Addresses that a subcommand has excluded with `without`.
     #[arg(skip)]
     passed_over: Vec<String>,
 
@@ -92,10 +92,10 @@ pub(crate) struct Globals {
     pub(crate) color: Color,
 }
 
-/// The environment variable that replaces `--endpoints`.
+/// The environment variable that is used if `--endpoints` is not given.
 pub(crate) const ENDPOINTS_VARIABLE: &str = "MARGAY_ENDPOINTS";
 
-/// The environment variable that replaces `--cluster`.
+/// The environment variable that is used if `--cluster` is not given.
 pub(crate) const CLUSTER_VARIABLE: &str = "MARGAY_CLUSTER";
 
 /// The endpoint to use if the user names none.
@@ -224,7 +224,7 @@ impl Globals {
 
 /// Form of what is printed: a table for people, or one object for programs.
 ///
-/// Its values have no texts of their own: clap would print the help of every option over several lines.
+/// The variants have no doc comments, because those would make clap print the help of every option over several lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
     Table,

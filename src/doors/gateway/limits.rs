@@ -15,10 +15,10 @@ pub(super) const DRAINED_BYTES_MAX: usize = 8 * BODY_BYTES_MAX;
 /// The maximum number of JSON objects and lists in one body. Once parsed, each takes up to a hundred times the memory
 /// of its text.
 pub(super) const CONTAINERS_MAX: usize = 65_536;
-/// The maximum size of a query's output. Each query in flight is budgeted at this size, because its actual size is
-/// unknown until it arrives.
+/// The approximate maximum size of a query's output. The gateway does not enforce it. Each query in flight is budgeted
+/// at this size, because its actual size is unknown until it arrives.
 pub(super) const OUTPUT_BYTES_MAX: usize = 1 << 20;
-/// The number of event bytes that each WebSocket may leave unread, however many WebSockets are open.
+/// Each WebSocket gets a share of the memory for unread events, but at least this many bytes.
 pub(super) const UNREAD_BYTES_MIN: usize = 256 << 10;
 /// How long `/openapi.json` is served from the cache, unless the cluster map (which lists the keyspaces) has changed.
 pub(super) const DOCUMENT_AGE_MAX_NS: u64 = 2_000_000_000;
@@ -48,7 +48,7 @@ pub(super) const KEYED_POSTS_MAX: usize = 1_024;
 pub(super) const UNANSWERED_MAX: usize = 256;
 
 /// The total size of unanswered requests at which the gateway stops reading from a WebSocket. This size plus one more
-/// message must fit into the queue in which the cluster client holds a session's unsent commands.
+/// message must not exceed the cluster client's `session_bytes_max` (8 MiB).
 pub(super) const UNANSWERED_BYTES_MAX: usize = 4 << 20;
 
 /// How long the gateway keeps reading from a WebSocket that it has closed. Closing the socket with unread data would
@@ -56,7 +56,7 @@ pub(super) const UNANSWERED_BYTES_MAX: usize = 4 << 20;
 /// use this timeout too.
 pub(super) const LINGER: Duration = Duration::from_secs(1);
 
-/// The timeout of the gateway's sessions. It lets a WebSocket client rely on its locks for five seconds after a
-/// command, by the client's own clock. Only nine tenths of a timeout are reliable, because a time daemon may slew a
-/// clock: see `margay_client::clock::reliable_until_ns`.
+/// The timeout of the gateway's sessions. A WebSocket client may rely on its locks for 5 s after a command, by its own
+/// clock. Only 90% of a timeout is reliable, because a time daemon may slew a clock (see
+/// `margay_client::clock::reliable_until_ns`). So the timeout is 5 s / 0.9, rounded up.
 pub(super) const SESSION_TIMEOUT_MS: u32 = 5_600;

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 /// too.
 ///
 /// # Errors
-/// Returns `BadBody` if serde refuses the value, which does not happen for the types of this module.
+/// Returns `BadBody` if serde refuses the value, which does not happen for the types of the `admin` module.
 pub fn encode<T: Serialize>(out: &mut Vec<u8>, value: &T) -> Result<(), WireError> {
     postcard::to_extend(value, Appender(out))
         .map(|_| ())

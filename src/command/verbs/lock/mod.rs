@@ -1,7 +1,8 @@
 //! `margay lock`: acquires a distributed lock, and runs a command while holding it.
 //!
 //! The lock belongs to a client session, so closing the session releases it. `locked_job` supervises the command. Two
-//! helper processes, `guard` and `witness`, run this same subcommand with the hidden option `--helper`.
+//! helper processes run this same subcommand with the hidden option `--helper`. The `guard` starts the command, and
+//! kills it when the lock's deadline passes. The `witness` reports which signals were sent to the whole process group.
 //!
 //! ```text
 //!   request the lock ──> wait for it ──> run the command ──> wait out --hold ──> close the session
@@ -39,8 +40,8 @@ use subprocess::Role;
 /// How long to wait for the release of the lock. A lock that has not been released by then expires with its session.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long to wait for the session to close when the lock is not held. The timeout is short, because it adds to the
-/// time of `--wait`.
+/// How long to wait for the session to close when the lock is not held: after `--list`, a failed wait or a loss of the
+/// lock. The timeout is short, because it adds to the time of `--wait`.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Shells report a death by a signal as an exit code of this number plus the signal's number.
@@ -197,8 +198,8 @@ impl Lock {
         Ok((client, locks))
     }
 
-    /// Exits this process with the status of the command. Returns a failure instead if the job lost its lock or its
-    /// guard.
+    /// Exits this process with the status of the command. Returns a failure instead if the lock was lost, or if the
+    /// helper process `guard` died.
     fn exit(&self, console: &Console, end: JobOutcome, interruption: Option<Signal>) -> Outcome {
         let (code, signal) = match end {
             JobOutcome::Ran(status) => (status.code(), status.signal()),
@@ -238,7 +239,8 @@ impl LockRun<'_> {
     /// * `Break(Some(signal))` if a signal has ended the wait.
     /// * `Break(None)` if the lock was not granted because another client holds it.
     ///
-    /// `deadline` limits only the wait for the cluster's first answer.
+    /// `deadline` limits the requests to the cluster, not the time in the lock's queue. The time that has elapsed since
+    /// `deadline` was set is subtracted from `--wait`.
     fn acquire(
         &self,
         locks: Keyspace<Locks>,

@@ -10,7 +10,7 @@
 //!
 //! The same kind of record also marks a removed replica; see `is_tombstone`.
 //!
-//! The *rules* are the version of the cluster, and the *first rules* are its oldest version.
+//! `Rules` is the cluster's version number, called its *rules*. The *first rules* (`Rules::FIRST`) are version 1.
 //!
 //! A *stamp* distinguishes groups that got the same id. That can happen if group 0 has lost entries in a forced
 //! recovery.
@@ -71,8 +71,8 @@ pub(crate) struct Description {
     /// settings.
     #[serde(skip)]
     pub(crate) settings: Option<Vec<u8>>,
-    /// The stamp of the group. 0 for group 0, and under rules before [`Rules::HEALING`]. It is stored after the
-    /// postcard encoding.
+    /// The stamp of the group. 0 for group 0, and for groups created before cluster version 4 ([`Rules::HEALING`]). It
+    /// is stored after the postcard encoding.
     #[serde(skip)]
     pub(crate) stamp: Stamp,
 }
@@ -113,8 +113,8 @@ impl Description {
     /// Fails if this binary cannot run the group's machine with these options or settings.
     pub(crate) fn host(&self, registry: &Registry, machine: &str) -> Result<Host, HostError> {
         match &self.settings {
-            // The first rules recorded no machine version. Other nodes may still run a binary of that time, which
-            // supports only one version of the machine. To match it, use the oldest version that this binary supports.
+            // Other nodes may still run a binary of cluster version 1, which supports only one version of the machine.
+            // To match it, ignore `machine_version`, and use the oldest version that this binary supports.
             None => {
                 let (oldest, _) = registry.versions(machine)?;
                 let limits = limits_of_first_rules();
@@ -143,19 +143,22 @@ impl Description {
         }
     }
 
-    /// Returns the rules under which the group was created.
+    /// Returns the rules in the group's initial settings. Returns `Rules::FIRST` if the settings cannot be decoded or
+    /// are missing, as in a description from a checkpoint.
     pub(crate) fn rules(&self) -> Rules {
         let settings = self.settings.as_deref().and_then(Settings::decode);
         settings.map_or(Rules::FIRST, |it| it.rules)
     }
 
-    /// Returns whether this description is enough for `replica` to apply the log from the first entry. It is not if the
-    /// group is restored from a backup, or if a later member was given the description without its settings.
+    /// Returns whether this description is enough for `replica` to apply the log from the first entry. Returns `false`
+    /// for a group that is restored from a backup. Also returns `false` for an invited member if the format calls for
+    /// settings but they are missing, as in a description from a checkpoint.
     pub(crate) fn can_replay_from_start(&self, replica: ReplicaNumber) -> bool {
         self.seed().is_none() && (self.is_complete() || self.is_first_member(replica))
     }
 
-    /// Returns the seed, which identifies the initial state of a group that is restored from a backup.
+    /// Returns the seed, which identifies the initial state of a group that is restored from a backup. In format 1
+    /// (`FORMAT`), `options` never holds a seed.
     pub(crate) fn seed(&self) -> Option<Seed> {
         Seed::of_options(&self.options).filter(|_| self.format != FORMAT)
     }
@@ -229,7 +232,8 @@ pub(crate) struct NewReplica {
 
 impl NewReplica {
     /// Returns this node's replica of group 0. Returns `None` if the genesis does not list this data directory
-    /// (`incarnation`), or if its settings cannot be built.
+    /// (`incarnation`), or if settings are needed and this binary lacks group 0's machine. If the machine rejects the
+    /// genesis as its options, the replica is returned without settings.
     pub(crate) fn of_genesis(
         genesis: &Genesis,
         incarnation: Incarnation,
@@ -297,8 +301,9 @@ impl NewReplica {
         })
     }
 
-    /// Returns the tombstone for a replica that was removed from its group, given the leader's proof of the removal.
-    /// Returns `None` if the proof has no valid replica number.
+    /// Returns a tombstone for this node's replicas of a group, up to the replica number `proof.greatest`. `proof` is
+    /// the leader's statement that the group has no member on this node. Returns `None` if the proof has no valid
+    /// replica number.
     pub(crate) fn tombstone(proof: &Proof, node: NodeId, incarnation: Incarnation) -> Option<Self> {
         let number = proof.greatest;
         let last = Configuration {

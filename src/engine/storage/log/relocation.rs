@@ -4,8 +4,8 @@
 //! and a single kept entry would keep its whole segment in use. So such entries are appended again. The segment that
 //! they are copied from is the *source*.
 //!
-//! The copies replace the originals once they are *covered*, which means that a later durable batch confirms that they
-//! are durable.
+//! A batch of writes is *covered* once a later batch on disk records that it is durable. The copies replace the
+//! originals only when their batch is covered.
 //!
 //! ```text
 //!   source   │ ··· 17 ······· 42 ···· │     current   │ ... copies(17, 42) │   once covered, the source can be freed
@@ -15,8 +15,8 @@
 //! Kept entries that are received from other members are stored in the same way.
 //!
 //! Copying begins in any of these cases:
-//! * The segments that are in use only for kept entries are more than half garbage, not counting an allowance of a few
-//!   segments.
+//! * Segments that hold nothing needed but kept entries take more than twice the size of those entries. A few segments
+//!   (`KEPT_ALLOWANCE_SEGMENTS`) are not counted.
 //! * Space is short.
 //! * A segment with kept entries is damaged.
 //!
@@ -42,8 +42,9 @@ use margay_types::mutant::{self, Mutant};
 /// The approximate number of bytes that each kept entry adds to a checkpoint, which lists the kept entries.
 const CHECKPOINT_BYTES_PER_ENTRY: u64 = 8;
 
-/// Limits the copying that is done to unblock segments while space is short. For each blocked segment, this many
-/// segments' worth of entries may be copied. The limit does not apply at `SpaceLevel::Hard` and above.
+/// Limits the copying that is done to unblock segments while space is short. The kept entries of all possible sources
+/// must fit into `UNBLOCKING_COST_MAX * (blocked segments + 1)` segments. The limit does not apply at
+/// `SpaceLevel::Hard` and above, or if there is enough garbage to start copying anyway.
 const UNBLOCKING_COST_MAX: u64 = 4;
 
 /// A segment whose kept entries should be copied out.
@@ -169,7 +170,8 @@ impl<D: Disk> Log<D> {
     ///
     /// The segment must be sparse enough. It must also not be filled almost entirely with earlier copies that are all
     /// still needed. Such a segment can look sparse, because large entries leave its end unused, but copying them again
-    /// would gain nothing.
+    /// would gain nothing. `relocated_bytes` detects this case: it is reset when an entry is removed from the segment,
+    /// so it counts only copies that are still needed.
     fn would_free_space(&self, name: SegmentName, usage: SegmentUsage, is_short: bool) -> bool {
         let is_sparse = match is_short {
             true => self.relocation_bytes_max(usage.bytes) <= self.segment_bytes / 8 * 7,
@@ -190,7 +192,7 @@ impl<D: Disk> Log<D> {
             && !self.segments.front().is_some_and(is_oldest)
     }
 
-    /// Returns the oldest segment if it is among `sources`, and blocks a later segment that should be freed.
+    /// Returns the oldest segment if it is in `sources` and it blocks a later segment that should be freed.
     ///
     /// A blocked segment should be freed in two cases:
     /// * It is damaged.
@@ -226,13 +228,15 @@ impl<D: Disk> Log<D> {
         sizes.max().unwrap_or(0)
     }
 
-    /// Recomputes `added_reserve`, the number of extra spares (empty, preallocated segments). A log that lacks these
-    /// spares and cannot grow refuses ordinary commands.
+    /// Recomputes `added_reserve`, the number of extra spares (empty, preallocated segments). They are in addition to
+    /// the base spares, which include the reserve. A log that lacks the extra spares and cannot grow refuses ordinary
+    /// commands.
     ///
     /// The number is the sum of:
     /// * one spare for copies, if the log has kept entries;
-    /// * the spares for checkpoints. These hold the largest checkpoint of a group with kept entries, or the next
-    ///   checkpoints of all groups (`checkpoint_reserve`), whichever needs more.
+    /// * the spares for checkpoints. Their number is the size of the largest checkpoint of a group with kept entries,
+    ///   in segments and rounded down. If the next checkpoints of all groups need more (`checkpoint_reserve`), that
+    ///   number is used instead.
     pub(super) fn adjust_reserve(&mut self) {
         let for_checkpoint = self.kept_checkpoint_bytes_max() / self.segment_bytes;
         let for_relocation = usize::from(self.keeping_groups().next().is_some());

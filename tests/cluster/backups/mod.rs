@@ -130,9 +130,14 @@ fn a_backup_under_load_with_a_killed_leader_restores_to_a_state_that_the_log_had
             .expect("it answers")
             .samples
     };
-    let mut had = chain(&cluster, bench);
+    // A replica keeps only its newest samples, and on a fast host the load replaces them all within two seconds.
+    let mut had = Vec::new();
+    eventually("the end of the backup", || {
+        let ended = backup.ended();
+        had.extend(chain(&cluster, bench));
+        ended.ok_or("it runs")
+    });
     backup.demand_exit(0);
-    had.extend(chain(&cluster, bench));
     load.advance(10);
     load.finish();
 

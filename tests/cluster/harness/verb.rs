@@ -47,6 +47,11 @@ impl Verb {
         Pid::from_raw(self.0.id().cast_signed()).expect("it is positive")
     }
 
+    /// Returns the exit status, or `None` while the command runs.
+    pub(crate) fn ended(&self) -> Option<ExitStatus> {
+        self.0.ended()
+    }
+
     pub(crate) fn wait(&self) -> ExitStatus {
         self.0.wait()
     }

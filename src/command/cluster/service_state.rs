@@ -6,7 +6,14 @@ use margay_client::operator::{Deadline, Line, OperatorError};
 use margay_types::NodeId;
 use margay_wire::Refusal;
 use margay_wire::admin::{Map, MapNode, ServiceState, ServiceStateRequest, ServicesRequest};
-use std::collections::BTreeMap;
+
+/// A node of the cluster map, and the answer that came from its address.
+pub(crate) struct ServiceAnswer {
+    pub(crate) node: MapNode,
+    /// The state of the services at that address. After a disk was replaced, it comes from another data directory than
+    /// the one that `node` names.
+    pub(crate) state: Result<ServiceState, OperatorError>,
+}
 
 /// Asks a node for the state of its services. A node of version 0.1.2 supplies only the field `services`.
 ///
@@ -29,20 +36,17 @@ pub(crate) fn ask_service_state(
 }
 
 /// Asks all nodes of the map in parallel for the state of their services, and returns each node's answer or failure.
-pub(crate) fn service_answers(
-    map: &Map,
-    deadline: Deadline,
-) -> BTreeMap<NodeId, Result<ServiceState, OperatorError>> {
-    BTreeMap::from_iter(in_parallel(&map.nodes, |node: &MapNode| {
-        let mut line = Line::to(node.address.clone());
-        (node.node, ask_service_state(&mut line, deadline))
-    }))
+pub(crate) fn service_answers(map: &Map, deadline: Deadline) -> Vec<ServiceAnswer> {
+    in_parallel(&map.nodes, |node: &MapNode| ServiceAnswer {
+        node: node.clone(),
+        state: ask_service_state(&mut Line::to(node.address.clone()), deadline),
+    })
 }
 
 /// Asks all nodes of the map in parallel for the state of their services, and returns the answers that came in time.
 pub(crate) fn service_states(map: &Map, deadline: Deadline) -> Vec<(NodeId, ServiceState)> {
     let answers = service_answers(map, deadline).into_iter();
     answers
-        .filter_map(|(node, answer)| Some((node, answer.ok()?)))
+        .filter_map(|answer| Some((answer.node.node, answer.state.ok()?)))
         .collect()
 }

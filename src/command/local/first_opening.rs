@@ -7,23 +7,24 @@
 //!
 //! The etcd may keep running while the objecting node is stopped, has its door disabled, or leaves the cluster. So each
 //! node records the objections that it receives, and shows its record to the nodes that were down at the time. An
-//! objection holds until its node withdraws it, or until an operator removes all records. A node that hangs while the
-//! store appears may be recorded too, because it had no chance to object (see `unchecked_nodes`).
+//! objection holds until its node withdraws it, or until an operator removes all records. A node that was replaced or
+//! moved cannot withdraw, because it may now run on a host that never had the etcd. A node that hangs while the store
+//! appears may be recorded too, because it had no chance to object (see `unchecked_nodes`).
 //!
 //! Once any door has served the store, the check no longer applies: a stray listener on one host must not keep the
 //! other doors closed.
 
 use super::data_directory::{OPENED_STORE_FILE, REFUSED_BY_FILE};
 use super::marker::Marker;
+use crate::cluster::service_state::ServiceAnswer;
 use margay_client::operator::OperatorError;
 use margay_node::runtime::service_state;
 use margay_types::{GroupId, NodeId};
-use margay_wire::admin::ServiceState;
-use std::collections::{BTreeMap, BTreeSet};
+use margay_wire::admin::{Objector, ServiceState};
 use std::path::Path;
 
-/// Each node of the cluster, with the state of its services or the reason why it has not answered.
-pub(crate) type NodeStates = BTreeMap<NodeId, Result<ServiceState, OperatorError>>;
+/// The group of a store, and the nodes that object to opening it.
+type ObjectionRecord = (GroupId, Vec<Objector>);
 
 /// The records of a node about the first opening of its store.
 #[derive(Clone)]
@@ -67,7 +68,7 @@ impl FirstOpening {
     /// Makes the recorded objections visible to the other nodes. The file is read each time, because an operator may
     /// have removed it.
     pub(super) fn publish_record(&self) {
-        let record = self.refused_by.read().as_deref().and_then(parse_record);
+        let record = self.read_record();
         service_state::update(|it| it.recorded_objections = record);
     }
 
@@ -79,13 +80,13 @@ impl FirstOpening {
         &mut self,
         keyspace: &str,
         group: GroupId,
-        ask_nodes: impl FnOnce() -> NodeStates,
+        ask_nodes: impl FnOnce() -> Vec<ServiceAnswer>,
     ) -> Result<(), Objection> {
         if service_state::current().opened_store == Some(group) {
             return Ok(());
         }
         let (nodes, is_new_store) = (ask_nodes(), std::mem::take(&mut self.was_store_missing));
-        let mut states = nodes.values().flatten();
+        let mut states = nodes.iter().filter_map(member_state);
         if !states.any(|it| has_opened(it, keyspace, group)) {
             self.require_consent(&nodes, keyspace, group, is_new_store)?;
         }
@@ -99,54 +100,58 @@ impl FirstOpening {
     /// Fails if a node objects now, or if any node has recorded an objection that was not withdrawn.
     fn require_consent(
         &self,
-        nodes: &NodeStates,
+        nodes: &[ServiceAnswer],
         keyspace: &str,
         group: GroupId,
         is_new_store: bool,
     ) -> Result<(), Objection> {
-        // A recorded objection is withdrawn if its node answers, still watches the port, and does not object now. Only
-        // a node that has a door for this keyspace watches the port.
-        let watches_port = |node: &NodeId| match nodes.get(node) {
-            Some(Ok(state)) => state.door_keyspace.as_deref() == Some(keyspace),
-            Some(Err(_)) | None => false,
-        };
-        let unwithdrawn = |record: Option<&(GroupId, Vec<NodeId>)>| -> BTreeSet<NodeId> {
+        // An objector that watches its port again speaks for itself: it either objects now, or has withdrawn.
+        let unwithdrawn = |record: Option<&ObjectionRecord>| -> Vec<Objector> {
             let record = record.filter(|(store, _)| *store == group);
             let objectors = record.into_iter().flat_map(|(_, objectors)| objectors);
-            objectors.copied().filter(|it| !watches_port(it)).collect()
+            let absent = objectors.filter(|it| why_unwatched(it, nodes, keyspace).is_some());
+            absent.cloned().collect()
         };
-        let mut present: BTreeMap<NodeId, Objection> = nodes
+        let present: Vec<(Objector, Objection)> = nodes
             .iter()
-            .filter_map(|(node, state)| {
-                let objection = objection_of(*node, state.as_ref().ok()?, keyspace, group)?;
-                Some((*node, objection))
+            .filter_map(|answer| {
+                let state = answer.state.as_ref().ok()?;
+                let objection = objection_of(answer.node.node, state, keyspace, group)?;
+                Some((objector_at(answer), objection))
             })
             .collect();
 
         // Other nodes' records are not copied into this file. Otherwise, a record would come back after an operator has
         // removed it.
-        let stored = self.refused_by.read().as_deref().and_then(parse_record);
-        let mut objectors = unwithdrawn(stored.as_ref());
-        objectors.extend(present.keys());
+        let mut objectors = unwithdrawn(self.read_record().as_ref());
         // Nodes that hang count as objectors only for a new store. An older store may have been served for years, by a
         // release that did not record its opening.
-        objectors.extend(unchecked_nodes(nodes).filter(|_| is_new_store));
+        let unchecked = unchecked_nodes(nodes).filter(|_| is_new_store);
+        objectors.extend(present.iter().map(|(it, _)| it.clone()).chain(unchecked));
+        // With a fixed order, the file is written only when the set of objectors changes.
+        objectors.sort_unstable();
+        objectors.dedup();
         self.save_objectors(group, &objectors);
 
-        if let Some((_, objection)) = present.pop_first() {
+        if let Some((_, objection)) = present.into_iter().next() {
             return Err(objection);
         }
-        for state in nodes.values().flatten() {
+        for state in nodes.iter().filter_map(member_state) {
             objectors.extend(unwithdrawn(state.recorded_objections.as_ref()));
         }
-        objectors
-            .first()
-            .map_or(Ok(()), |it| Err(recorded_objection(*it, nodes)))
+        let mut objections = objectors.iter().filter_map(|objector| {
+            let situation = why_unwatched(objector, nodes, keyspace)?;
+            Some(recorded_objection(objector.node, situation))
+        });
+        objections.next().map_or(Ok(()), Err)
     }
 
-    fn save_objectors(&self, group: GroupId, objectors: &BTreeSet<NodeId>) {
-        let numbers: String = objectors.iter().map(|it| format!(" {it}")).collect();
-        let text = format!("{group}{numbers}");
+    fn read_record(&self) -> Option<ObjectionRecord> {
+        serde_json::from_str(&self.refused_by.read()?).ok()
+    }
+
+    fn save_objectors(&self, group: GroupId, objectors: &[Objector]) {
+        let text = serde_json::json!([group, objectors]).to_string();
         if objectors.is_empty() {
             self.refused_by.remove();
         } else if self.refused_by.read().as_ref() != Some(&text) {
@@ -156,12 +161,43 @@ impl FirstOpening {
     }
 }
 
-/// Parses the group of a store, which is followed by the numbers of the nodes that have objected to it.
-fn parse_record(text: &str) -> Option<(GroupId, Vec<NodeId>)> {
-    let mut numbers = text.split(' ');
-    let group = GroupId::new(numbers.next()?.parse().ok()?);
-    let objectors = numbers.filter_map(|it| it.parse().ok()).map(NodeId::new);
-    Some((group, objectors.collect()))
+/// Returns the answer of a node, unless it is missing or comes from another data directory than the cluster map names.
+/// A node of version 0.1.2 does not name its directory, and its answer is left out too.
+fn member_state(answer: &ServiceAnswer) -> Option<&ServiceState> {
+    let state = answer.state.as_ref().ok();
+    state.filter(|it| it.incarnation == answer.node.incarnation)
+}
+
+/// Identifies the node that has answered. If none has, it identifies the node that the cluster map has at that address.
+fn objector_at(answer: &ServiceAnswer) -> Objector {
+    let node = &answer.node;
+    let state = answer.state.as_ref();
+    let incarnation = state.map_or(node.incarnation, |it| it.incarnation);
+    Objector::new(node.node, incarnation, node.address.clone())
+}
+
+/// Returns why the port on the host of `objector` is not known to be watched, as a phrase about the node. Returns
+/// `None` if the same data directory answers at the same address, and has a door for this keyspace.
+fn why_unwatched(
+    objector: &Objector,
+    nodes: &[ServiceAnswer],
+    keyspace: &str,
+) -> Option<&'static str> {
+    let Some(answer) = nodes.iter().find(|it| it.node.node == objector.node) else {
+        return Some("is no member now");
+    };
+    let Ok(state) = &answer.state else {
+        return Some("does not answer now");
+    };
+    if state.incarnation != objector.incarnation {
+        Some("has another data directory now")
+    } else if answer.node.address != objector.address {
+        Some("has another address now")
+    } else if state.door_keyspace.as_deref() != Some(keyspace) {
+        Some("has no door for this keyspace now")
+    } else {
+        None
+    }
 }
 
 /// Returns the nodes that did not answer in time. Unlike a node that refuses the connection, such a node may be
@@ -169,21 +205,16 @@ fn parse_record(text: &str) -> Option<(GroupId, Vec<NodeId>)> {
 ///
 /// Returns no nodes unless some node awaits the import of an etcd's data, because nothing else suggests that an etcd
 /// exists.
-fn unchecked_nodes(nodes: &NodeStates) -> impl Iterator<Item = NodeId> {
-    let mut states = nodes.values().flatten();
+fn unchecked_nodes(nodes: &[ServiceAnswer]) -> impl Iterator<Item = Objector> {
+    let mut states = nodes.iter().flat_map(|it| &it.state);
     let is_import = states.any(|it| it.services.awaits_import);
     let timed_out = nodes
         .iter()
-        .filter(move |(_, it)| is_import && matches!(it, Err(OperatorError::TimedOut { .. })));
-    timed_out.map(|(node, _)| *node)
+        .filter(move |it| is_import && matches!(it.state, Err(OperatorError::TimedOut { .. })));
+    timed_out.map(objector_at)
 }
 
-fn recorded_objection(node: NodeId, nodes: &NodeStates) -> Objection {
-    let situation = match nodes.get(&node) {
-        Some(Ok(_)) => "has no door for this keyspace now",
-        Some(Err(_)) => "does not answer now",
-        None => "is no member now",
-    };
+fn recorded_objection(node: NodeId, situation: &str) -> Objection {
     Objection {
         reason: format!("an etcd may have the port of the door on node {node}, which {situation}"),
         remedy: format!(

@@ -34,7 +34,16 @@ impl Marker {
     /// starting.
     pub(crate) fn write(&self, text: &str) {
         let sync = |path: &Path| File::open(path)?.sync_all();
-        let written = fs::write(&self.0, format!("{text}\n"));
+        let line = format!("{text}\n");
+        let written = if self.is_absent() {
+            // A full disk may refuse the text, and still create the file, whose existence records the main fact.
+            fs::write(&self.0, line)
+        } else {
+            // A crash or a full disk must not erase the earlier text.
+            let draft = self.0.with_extension("new");
+            let drafted = fs::write(&draft, line).and_then(|()| sync(&draft));
+            drafted.and_then(|()| fs::rename(&draft, &self.0))
+        };
         if let Err(error) = written.and_then(|()| self.0.ancestors().take(2).try_for_each(sync)) {
             tracing::warn!(code = %Code::DirectoryFailed, %error, "cannot create {}", self.0.display());
         }

@@ -13,8 +13,9 @@
 //! The etcd may also still run on other hosts, which [`FirstOpening`] checks.
 
 use super::data_directory::{AWAITS_IMPORT_FILE, PORT_TAKEN_PREFIX};
-use super::first_opening::{FirstOpening, NodeStates};
+use super::first_opening::FirstOpening;
 use super::marker::Marker;
+use crate::cluster::service_state::ServiceAnswer;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::Config;
@@ -160,7 +161,7 @@ impl PortConflicts {
         &mut self,
         keyspace: &str,
         group: GroupId,
-        ask_nodes: impl FnOnce() -> NodeStates,
+        ask_nodes: impl FnOnce() -> Vec<ServiceAnswer>,
     ) -> Result<(), Failure> {
         self.note_store(group);
         let refusal = Failure::new(Code::DoorWithoutStore).with("keyspace", keyspace);

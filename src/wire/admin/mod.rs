@@ -93,7 +93,7 @@ pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, R
 #[cfg(test)]
 pub use requests::Example;
 pub use requests::{OperatorRequest, Request};
-pub use services::{ServiceState, ServiceStateRequest, Services, ServicesRequest};
+pub use services::{Objector, ServiceState, ServiceStateRequest, Services, ServicesRequest};
 pub use sessions::{SessionExpire, SessionListRequest, SessionPage, SessionRow};
 pub use settings::{ClusterSetting, Leases, NodeTiming, SettingsRequest, TimingRequest};
 pub use skip::{GroupSkip, SkipState};

@@ -12,7 +12,7 @@
 //! different databases. So before a store opens for the first time, the nodes ask each other whether they have seen
 //! that port in use. A node that has seen it *objects* to the store.
 
-use margay_types::{ClusterId, GroupId, NodeId};
+use margay_types::{ClusterId, GroupId, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// Asks a node for its [`Services`]. Nodes before version 0.1.2 refuse the request.
@@ -91,9 +91,39 @@ pub struct ServiceState {
     pub refused_store: Option<GroupId>,
     /// The objections that this node has recorded: the group of a store that has not opened yet, and the nodes that
     /// object to opening it.
-    pub recorded_objections: Option<(GroupId, Vec<NodeId>)>,
+    pub recorded_objections: Option<(GroupId, Vec<Objector>)>,
     /// The subcommands of the node's child processes that are serving clients: `etcd` or `gateway`.
     pub serving_children: Vec<String>,
     /// The earliest expiry time among the certificates of the child processes, in seconds since 1970.
     pub child_expiry_seconds: Option<u64>,
+    /// The id of the data directory of the node that has answered.
+    pub incarnation: Incarnation,
+}
+
+/// A node that has objected to opening a store, because an etcd may have the port of its door.
+///
+/// An objection is about the node's host. A node's number does not identify a host, because a replacement keeps the
+/// number. The data directory does not either, because it can be moved. So the address is recorded too.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Objector {
+    /// The node's number in the cluster.
+    pub node: NodeId,
+    /// The id of the data directory that the node had when it objected.
+    pub incarnation: Incarnation,
+    /// The address that the node had when it objected, as `host:port`.
+    pub address: String,
+}
+
+impl Objector {
+    /// Creates the record of an objection by the data directory `incarnation`, which has the number `node` and answers
+    /// at `address`.
+    #[must_use]
+    pub const fn new(node: NodeId, incarnation: Incarnation, address: String) -> Self {
+        Self {
+            node,
+            incarnation,
+            address,
+        }
+    }
 }

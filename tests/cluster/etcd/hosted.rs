@@ -420,6 +420,47 @@ fn an_objection_reaches_a_node_that_missed_it_and_outlasts_the_door_and_the_node
     assert_eq!(members(&doors[1]).len(), 2);
 }
 
+/// Restarts a node with a door on another port, as if the node were on a host without the etcd.
+fn start_on_another_host(node: &mut Node) {
+    node.add_setting(&format!("etcd.listen={}", Http::draw().address));
+    node.start();
+}
+
+#[test]
+fn a_new_directory_cannot_withdraw_the_objection_of_the_node_that_it_replaces() {
+    let (mut cluster, doors, _etcd) = founders_beside_an_etcd();
+    import(&cluster);
+    for node in &cluster.nodes[..2] {
+        demand_logged(node, "perhaps an etcd that still takes writes");
+    }
+    cluster.nodes[2].kill();
+    cluster.nodes[2].wipe();
+    start_on_another_host(&mut cluster.nodes[2]);
+    let reason = "node 3, which has another data directory now";
+    demand_logged(&cluster.nodes[0], reason);
+    cluster.succeeds(&["node", "replace", "3", &cluster.nodes[2].address(), "--yes"]);
+    demand_logged(&cluster.nodes[2], reason);
+    assert!(doors.iter().take(2).all(|it| it.get("/livez").is_err()));
+
+    for node in &cluster.nodes[..2] {
+        fs::remove_file(node.data().join("store-refused-by")).unwrap();
+    }
+    cluster.succeeds(&["health", "--wait"]);
+}
+
+#[test]
+fn a_node_that_was_moved_to_another_host_cannot_withdraw_its_objection() {
+    let (mut cluster, doors, _etcd) = founders_beside_an_etcd();
+    import(&cluster);
+    demand_logged(&cluster.nodes[0], "perhaps an etcd that still takes writes");
+    cluster.nodes[2].kill();
+    cluster.nodes[2].change_port();
+    start_on_another_host(&mut cluster.nodes[2]);
+    cluster.succeeds(&["node", "move", "3", &cluster.nodes[2].address()]);
+    demand_logged(&cluster.nodes[0], "node 3, which has another address now");
+    assert!(doors.iter().take(2).all(|it| it.get("/livez").is_err()));
+}
+
 #[test]
 fn an_imported_store_waits_for_a_node_that_hangs() {
     let (cluster, doors, _etcd) = founders_beside_an_etcd();

@@ -366,5 +366,6 @@ fn service_state<S: Environment>(
     state.services = context.facts.services.clone();
     state.services.awaits_import = awaits_import;
     state.services.has_all_keyspaces = context.inventory.has_no_deletions();
+    state.incarnation = context.facts.incarnation;
     state
 }

@@ -217,6 +217,7 @@ impl Replica {
             self.memory.note_contact(from);
             self.memory.own_term_start = None;
             self.report_role(effects);
+            self.ask_unknown_leader(from, effects);
         }
         true
     }

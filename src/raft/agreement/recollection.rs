@@ -26,7 +26,8 @@
 //!   replica sends no acknowledgements until all have responded, or until half of the *silent start* has passed (the
 //!   first election timeout after startup, in which it does not vote). A leader can wait that long. During this wait,
 //!   the responses can only describe earlier runs of the process, so they are compared with the state that was found on
-//!   disk. Later responses are compared with the current state.
+//!   disk. Later responses are compared with the current state. An older disk may have an older configuration, or none,
+//!   so the replica also asks each leader that its configuration does not name.
 //! * **Reminding.** A virtual machine that is reverted to a snapshot, including its RAM, does not go through startup,
 //!   so it asks no member. It does lose its connections, however. Each new connection therefore begins with both sides
 //!   sending what they remember about each other.
@@ -128,6 +129,26 @@ impl Replica {
         self.try_finish_recall();
     }
 
+    /// Asks `leader` what it remembers about this replica, unless the configuration names it as a member that the
+    /// recall asks anyway. Called when this replica starts to follow `leader`.
+    ///
+    /// The leader may have joined after the disk was copied, and be the only member that knows of the lost promises.
+    pub(crate) fn ask_unknown_leader(&mut self, leader: ReplicaNumber, effects: &mut Vec<Effect>) {
+        if !self.memory.detects_rollbacks || self.members_to_ask().any(|it| it == leader) {
+            return;
+        }
+        if self.memory.recall.is_none() {
+            self.begin_recall();
+            // The state that was found on disk is no longer known, so the responses are compared with the current one.
+            if let Some(recall) = &mut self.memory.recall {
+                recall.is_startup_check = false;
+            }
+        }
+        if self.recall_pending_members().contains(&leader) {
+            self.send_recall(leader, effects);
+        }
+    }
+
     /// Returns whether this replica has finished asking the other members what they remember about it. Also returns
     /// `true` if it has not had to ask.
     #[must_use]
@@ -148,6 +169,8 @@ impl Replica {
     /// Repeats the unanswered recall requests if the retry interval has passed. Called after each message that `step`
     /// handles during a recall.
     pub(crate) fn retry_recall(&mut self, effects: &mut Vec<Effect>) {
+        // The last response may no longer be needed, because its member was removed or has stopped leading.
+        self.try_finish_recall();
         let is_urgent = self.is_in_silent_start() || self.hard_state.standing == Standing::Fenced;
         let pause_ticks = match is_urgent {
             true => self.options.heartbeat_ticks.number(),
@@ -174,17 +197,22 @@ impl Replica {
         self.send(member, Message::Recall(Recall { term }), effects);
     }
 
-    /// Returns the other members that have not responded to the recall yet. Passive members (non-voters that the group
-    /// never waits for) are left out.
+    /// Returns the other members of the configuration, except passive ones (non-voters that the group never waits for).
+    fn members_to_ask(&self) -> impl Iterator<Item = ReplicaNumber> {
+        let members = self.configuration().members().map(|member| member.number);
+        members.filter(|it| *it != self.number && !self.configuration().is_passive(*it))
+    }
+
+    /// Returns the replicas that have not responded to the recall yet, among `members_to_ask` and the leader.
     fn recall_pending_members(&self) -> Vec<ReplicaNumber> {
         let Some(recall) = &self.memory.recall else {
             return Vec::new();
         };
-        let others = self.configuration().members().map(|member| member.number);
-        others
-            .filter(|it| *it != self.number && !recall.responders.contains(it))
-            .filter(|it| !self.configuration().is_passive(*it))
-            .collect()
+        let mut pending: Vec<ReplicaNumber> = self.members_to_ask().collect();
+        let leader = self.leader();
+        pending.extend(leader.filter(|it| *it != self.number && !pending.contains(it)));
+        pending.retain(|it| !recall.responders.contains(it));
+        pending
     }
 
     /// Returns whether every other voter has responded to the recall, and has thereby reported its term. This covers
@@ -199,9 +227,17 @@ impl Replica {
     }
 
     /// Ends the recall if this replica is intact and no response is pending. A fenced replica keeps the recall open,
-    /// because it may need to ask members that it does not know of yet.
+    /// because it may need to ask members that it does not know of yet. A replica without a configuration keeps it open
+    /// until a first response has arrived.
     pub(crate) fn try_finish_recall(&mut self) {
-        if self.hard_state.standing == Standing::Intact && self.recall_pending_members().is_empty()
+        let Some(recall) = &self.memory.recall else {
+            return;
+        };
+        let knows_no_member =
+            recall.responders.is_empty() && self.configuration().voters.is_empty();
+        if self.hard_state.standing == Standing::Intact
+            && !knows_no_member
+            && self.recall_pending_members().is_empty()
         {
             self.memory.recall = None;
         }

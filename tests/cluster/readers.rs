@@ -1,6 +1,7 @@
 //! Where a client may read, and which tokens it takes.
 
 use crate::harness::{Cluster, Node, PATIENCE, eventually, now, replica};
+use margay_client::operator;
 use margay_client::resources::map::{Get, Map, Put, Reach, Watch};
 use margay_client::sync::{Client, Session};
 use margay_client::{ClientError, Options, QueryLevel, ReadAt, Token, TokenError};
@@ -176,4 +177,31 @@ fn a_token_that_is_not_of_this_history_is_refused_by_name_and_blocks_no_read() {
     });
     assert_eq!(client.at_least(&token), recovered);
     assert_eq!(client.at_least(&token_of(&cluster, "kv")), Ok(()));
+}
+
+#[test]
+fn after_a_forced_recovery_a_token_covers_reads_without_a_session() {
+    let mut cluster = Cluster::with_ready_machines();
+    cluster.demand_agreement(GROUP);
+    cluster.nodes[..2].iter_mut().for_each(|node| node.kill());
+    cluster.succeeds(&["recover", "apply", "--all", "--lost", "1,2", "--yes"]);
+    // Until the map shows the recovery, a client cannot know that its read came after it.
+    eventually("the recovery in the map", || {
+        let map = operator::map(&[cluster.nodes[2].address()], PATIENCE).unwrap();
+        let is_shown = map.group(GROUP).is_some_and(|it| it.incarnation == 1);
+        is_shown.then_some(()).ok_or(map)
+    });
+    for has_session in [false, true] {
+        let reader = connect(&cluster).session::<Map>("kv").unwrap();
+        if has_session {
+            put(&reader);
+        }
+        let written = token_of(&cluster, "kv").positions()[0];
+        reader
+            .read(&Get { key: KEY }, QueryLevel::Linearizable)
+            .unwrap();
+        let token = reader.token().unwrap();
+        assert_eq!(connect(&cluster).at_least(&token), Ok(()));
+        assert!(token.positions()[0].index >= written.index, "{token:?}");
+    }
 }

@@ -14,6 +14,7 @@ use crate::calls::fate::{Fate, Reply};
 use crate::calls::request::{Request, Result};
 use crate::encoded::MachineNames;
 use crate::error::{ClientError, TokenError, other_machine};
+use crate::protocol::is_count;
 use crate::strategy::ReadAt;
 use margay_machine::Machine;
 use margay_resources::READY_NAMES;
@@ -186,11 +187,21 @@ impl StampCache {
     ) -> Result<Token> {
         let (cluster, mut seen) = request(queue, Request::Positions).await?;
         seen.retain(|group, _| only.is_none_or(|only| only == *group));
-        let unknown = seen.keys().filter(|it| !self.lock().contains_key(it));
-        let unknown: Vec<(GroupId, Index)> = unknown.map(|it| (*it, Index::ZERO)).collect();
+        // A client without a session in a recovered group knows only the count of its recoveries, not its number.
+        let lacks_number = |recovery: u32| recovery > 0 && is_count(recovery);
+        let unknown: Vec<(GroupId, Index)> = seen
+            .iter()
+            .filter(|(group, it)| lacks_number(it.0) || !self.lock().contains_key(group))
+            .map(|(group, _)| (*group, Index::ZERO))
+            .collect();
         for ((group, _), reply) in unknown.iter().zip(identify(queue, &unknown).await?) {
             if reply != Err(ClientError::Refused(Refusal::NotFound)) {
-                self.lock().insert(*group, identity_of(&reply?)?.stamp);
+                let reply = reply?;
+                let identity = identity_of(&reply)?;
+                self.lock().insert(*group, identity.stamp);
+                if let Some((recovery, _)) = seen.get_mut(group).filter(|it| lacks_number(it.0)) {
+                    *recovery = identity.recovery;
+                }
             }
         }
         let stamps = self.lock();

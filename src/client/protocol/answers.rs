@@ -358,9 +358,13 @@ impl Protocol {
         });
         let group = session.group;
         let known = session.sequencer.acknowledged_below()..=session.sequencer.next();
+        let is_keyed = session.is_keyed();
+        if is_new {
+            self.note_recovery(group, attached.incarnation);
+        }
         // The leader must expect a sequence number that this client has in flight or would use next. The exception is a
         // session for an idempotency key, because another client may already have sent that session's command.
-        if !known.contains(&attached.next) && !session.is_keyed() {
+        if !known.contains(&attached.next) && !is_keyed {
             self.end_session(key, Refusal::UnknownSession);
             return Ok(());
         }

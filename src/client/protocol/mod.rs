@@ -84,6 +84,8 @@ use state::map_search::MapSearch;
 use state::overload_queue::OverloadQueue;
 use state::query::Queries;
 use state::read_binding::ReadBinding;
+use state::recovery_order::RecoveryOrder;
+pub(crate) use state::recovery_order::is_count;
 use state::renewals::Renewals;
 use state::router::Router;
 use state::session::{Binding, CloseStage, Session, Sessions};
@@ -154,11 +156,12 @@ pub struct Protocol {
     /// overdue (see `renewal`).
     changed: BTreeSet<SessionKey>,
     /// For each group, the position in its log that queries must reflect, as set by `at_least`. A position is a
-    /// recovery number (see `Self::recoveries`) and a log index.
+    /// count of forced recoveries (see `recovery_order`) and a log index.
     token_floors: BTreeMap<GroupId, (u32, Index)>,
     /// For each group, the highest position that was seen by a session that has ended, or by a request without a
     /// session.
     seen_elsewhere: BTreeMap<GroupId, (u32, Index)>,
+    recovery_order: RecoveryOrder,
 }
 
 impl Protocol {
@@ -212,6 +215,7 @@ impl Protocol {
             changed: BTreeSet::new(),
             token_floors: BTreeMap::new(),
             seen_elsewhere: BTreeMap::new(),
+            recovery_order: RecoveryOrder::default(),
         }
     }
 

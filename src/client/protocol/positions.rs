@@ -4,21 +4,15 @@
 //! group. A client that is given the token reads only states at or after those positions.
 //!
 //! An operator can force a group that has lost its quorum to recover, which can discard entries and reuse their
-//! indexes. So a position consists of an index and a *recovery number* (`incarnation` in the code). That number is 0 at
-//! first, and changes with each forced recovery of the group.
-//!
-//! Known limitation: this file assumes that recovery numbers grow, but current servers choose them at random. Also, the
-//! cluster's map holds the count of a group's recoveries instead of its recovery number. So after a forced recovery, a
-//! token can carry the wrong number and be refused.
+//! indexes. So a position consists of an index and of the recovery after which it was seen (see `recovery_order`).
 
 use super::Protocol;
 use crate::protocol::state::session::Session;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The recovery number and the log index for each group. Positions are compared by recovery number first, and then by
-/// index.
+/// The count of recoveries and the log index for each group. Positions are compared by count first, and then by index.
 type Positions = BTreeMap<GroupId, (u32, Index)>;
 
 fn raise(positions: &mut Positions, group: GroupId, to: (u32, Index)) {
@@ -26,40 +20,48 @@ fn raise(positions: &mut Positions, group: GroupId, to: (u32, Index)) {
     *known = to.max(*known);
 }
 
-fn note_seen(positions: &mut Positions, session: &Session) {
-    if let Some(identity) = session.identity {
-        raise(
-            positions,
-            session.group,
-            (identity.incarnation, session.seen),
-        );
-    }
-}
-
 impl Protocol {
     /// Makes all later queries to `group` reflect at least the log entry at `index`.
     ///
-    /// `recovery` is the recovery number that the group had at that index. The requirement ends when the group has a
-    /// higher recovery number. The index must exist in the group's log, or the queries are never answered.
+    /// `recovery` is the recovery number that the group had at that index. The requirement ends with the group's next
+    /// forced recovery. The index must exist in the group's log, or the queries are never answered.
     /// [`Self::identify`] can check that.
     pub fn at_least(&mut self, group: GroupId, recovery: u32, index: Index) {
-        raise(&mut self.token_floors, group, (recovery, index));
+        let count = match self.recovery_order.superseded_count(group, recovery) {
+            Some(count) => count,
+            None => self.note_recovery(group, recovery),
+        };
+        raise(&mut self.token_floors, group, (count, index));
     }
 
     /// Returns the highest log index that this client has seen or was given through `at_least`, for each group that
-    /// still exists. Each index is paired with the recovery number that its group had at the time.
+    /// still exists. Each index is paired with the recovery number that its group had at the time. If no session or
+    /// token has shown that number, the count of the group's recoveries stands in its place.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<GroupId, (u32, Index)> {
         let mut positions = self.seen_elsewhere.clone();
         for (group, floor) in &self.token_floors {
             raise(&mut positions, *group, *floor);
         }
+        // A map that is newer than a session's count does not prove that the session's history has ended: the map may
+        // have been outdated when that count was assigned.
+        let mut has_session: BTreeSet<GroupId> = BTreeSet::new();
         for session in self.sessions.keys().filter_map(|it| self.sessions.get(it)) {
-            note_seen(&mut positions, session);
+            if let Some(position) = self.position_of(session) {
+                raise(&mut positions, session.group, position);
+                has_session.extend((position.0 > 0).then_some(session.group));
+            }
         }
-        positions.retain(|group, (recovery, _)| {
-            !self.router.is_deleted(*group) && *recovery >= self.recovery_in_map(*group)
+        positions.retain(|group, (count, _)| {
+            let current = match has_session.contains(group) {
+                true => self.recovery_order.newest_count(*group),
+                false => self.recovery_count(*group),
+            };
+            !self.router.is_deleted(*group) && *count >= current
         });
+        for (group, (recovery, _)) in &mut positions {
+            *recovery = self.recovery_order.number_of(*group, *recovery);
+        }
         positions
     }
 
@@ -77,14 +79,22 @@ impl Protocol {
 
     /// Remembers the position of a session that has ended.
     pub(super) fn keep_position(&mut self, ended: &Session) {
-        note_seen(&mut self.seen_elsewhere, ended);
+        if let Some(position) = self.position_of(ended) {
+            raise(&mut self.seen_elsewhere, ended.group, position);
+        }
     }
 
-    /// Records the index of an answer to a request without a session. Such an answer has no recovery number, so the
-    /// count of recoveries in the cluster's map is used.
+    /// Records that `number` is the current recovery number of `group`, and returns the count that stands for it.
+    pub(super) fn note_recovery(&mut self, group: GroupId, number: u32) -> u32 {
+        let count_in_map = self.recovery_in_map(group);
+        self.recovery_order.set_newest(group, number, count_in_map)
+    }
+
+    /// Records the index of an answer to a request without a session. Such an answer has no recovery number, so it is
+    /// assumed to follow the newest recovery that this client knows of.
     pub(super) fn record_answer_index(&mut self, group: GroupId, index: Index) {
-        let recovery = self.recovery_in_map(group);
-        raise(&mut self.seen_elsewhere, group, (recovery, index));
+        let count = self.recovery_count(group);
+        raise(&mut self.seen_elsewhere, group, (count, index));
     }
 
     /// Returns the index that answers from a group must reflect because of tokens. `recovery` is the recovery number of
@@ -93,9 +103,25 @@ impl Protocol {
         if mutant::is(Mutant::TokenIgnored) {
             return Index::ZERO;
         }
-        let now = || recovery.unwrap_or_else(|| self.recovery_in_map(group));
+        let now = || {
+            let of_session = recovery.and_then(|it| self.recovery_order.count_of(group, it));
+            of_session.unwrap_or_else(|| self.recovery_count(group))
+        };
         let floor = self.token_floors.get(&group).filter(|(of, _)| *of >= now());
         floor.map_or(Index::ZERO, |(_, index)| *index)
+    }
+
+    /// Returns the position that `session` has seen, or `None` if it has never been opened.
+    fn position_of(&self, session: &Session) -> Option<(u32, Index)> {
+        let number = session.identity?.incarnation;
+        let count = self.recovery_order.count_of(session.group, number)?;
+        Some((count, session.seen))
+    }
+
+    /// Returns the count of the newest recovery of `group` that the map, a session or a token has shown.
+    fn recovery_count(&self, group: GroupId) -> u32 {
+        let newest = self.recovery_order.newest_count(group);
+        newest.max(self.recovery_in_map(group))
     }
 
     fn recovery_in_map(&self, group: GroupId) -> u32 {

@@ -7,7 +7,7 @@
 //!   they can be delivered in order. Its `space_shortage` tracks how long it has been refused for lack of space.
 //! * `read_binding` binds a session to a follower for reading. `renewals` tracks when the group last confirmed that a
 //!   session is open.
-//! * `query` holds the unanswered queries.
+//! * `query` holds the unanswered queries. `recovery_order` makes log indexes comparable across forced recoveries.
 //! * `overload_queue` holds the sessions that wait for their turn at an overloaded leader.
 //! * `router` holds the map of the cluster and the known leaders, and `map_search` the search for a newer map.
 //!   `contact` is the report on connectivity for the application.
@@ -23,6 +23,7 @@ pub(crate) mod map_search;
 pub(crate) mod overload_queue;
 pub(crate) mod query;
 pub(crate) mod read_binding;
+pub(crate) mod recovery_order;
 pub(crate) mod renewals;
 pub(crate) mod router;
 pub(crate) mod sequencer;

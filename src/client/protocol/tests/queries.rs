@@ -322,6 +322,17 @@ fn a_token_covers_what_a_query_without_a_session_has_seen() {
 }
 
 #[test]
+fn a_later_recovery_replaces_a_position_even_if_its_number_is_lower() {
+    let mut world = asking(ReadFrom::Leader);
+    let (first, second) = (0x9000_0000, 0x8000_0001);
+    world.protocol.at_least(GROUP, first, Index::new(900));
+    world.protocol.at_least(GROUP, second, Index::new(20));
+    world.protocol.at_least(GROUP, first, Index::new(950));
+    assert_eq!(world.protocol.positions()[&GROUP], (second, Index::new(20)));
+    assert_eq!(world.protocol.floor(GROUP, Some(second)), Index::new(20));
+}
+
+#[test]
 fn a_late_answer_of_the_last_leader_does_not_take_a_session_back() {
     let (mut world, key) = World::with_session();
     let question = Question {

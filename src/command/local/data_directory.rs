@@ -15,6 +15,7 @@
 //!   <data>/creates-store            the door may create the first, empty store of the cluster being founded
 //!   <data>/opened-store             the store for which the door was last started
 //!   <data>/store-refused-by         a store that no door has served yet, and the nodes that object to it
+//!   <data>/store-permitted          created by an operator, to open that store in spite of the objections
 //!   <data>/awaits-import            an etcd may have used the port of a door, so no empty store is created
 //!   <data>/port-taken-<port>        another program used this port; names the store that must not be served
 //!   <data>/log-<id>/                one log per shard
@@ -50,6 +51,8 @@ pub(crate) const CREATES_STORE_FILE: &str = "creates-store";
 pub(crate) const OPENED_STORE_FILE: &str = "opened-store";
 /// The file that names a store that no door has served yet, followed by the nodes that objected to serving it.
 pub(crate) const REFUSED_BY_FILE: &str = "store-refused-by";
+/// The file that an operator creates to open a store in spite of the objections in [`REFUSED_BY_FILE`].
+pub(crate) const PERMITTED_FILE: &str = "store-permitted";
 /// The file that records that the data of an etcd may still have to be imported.
 pub(crate) const AWAITS_IMPORT_FILE: &str = "awaits-import";
 /// The prefix of the files that record that another program used a port of the door. The port number follows the
@@ -172,9 +175,11 @@ pub(super) fn is_ours(name: &str) -> bool {
             CREATES_STORE_FILE,
             OPENED_STORE_FILE,
             REFUSED_BY_FILE,
+            PERMITTED_FILE,
             AWAITS_IMPORT_FILE,
         ]
-        .contains(&name)
+        // A crash can leave the draft of such a file behind (see `Marker::write`).
+        .contains(&name.strip_suffix(".new").unwrap_or(name))
         || name.starts_with(PORT_TAKEN_PREFIX)
         || name == LOST_AND_FOUND
         || name.strip_prefix("log-").is_some_and(is_log)

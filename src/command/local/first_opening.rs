@@ -6,15 +6,17 @@
 //! if another program listens on the port of its door, or did so while the store existed.
 //!
 //! The etcd may keep running while the objecting node is stopped, has its door disabled, or leaves the cluster. So each
-//! node records the objections that it receives, and shows its record to the nodes that were down at the time. An
-//! objection holds until its node withdraws it, or until an operator removes all records. A node that was replaced or
-//! moved cannot withdraw, because it may now run on a host that never had the etcd. A node that hangs while the store
-//! appears may be recorded too, because it had no chance to object (see `unchecked_nodes`).
+//! node records the objections that it receives, and copies those that other nodes have recorded. A node that has no
+//! record may have missed an objection, so it needs answers from a majority of the nodes.
+//!
+//! A recorded objection holds until its node withdraws it, or until an operator creates the file `store-permitted`. A
+//! node that was replaced or moved cannot withdraw, because it may now run on a host that never had the etcd. A node
+//! that hangs while the store appears may be recorded too, because it had no chance to object (see `unchecked_nodes`).
 //!
 //! Once any door has served the store, the check no longer applies: a stray listener on one host must not keep the
 //! other doors closed.
 
-use super::data_directory::{OPENED_STORE_FILE, REFUSED_BY_FILE};
+use super::data_directory::{OPENED_STORE_FILE, PERMITTED_FILE, REFUSED_BY_FILE};
 use super::marker::Marker;
 use crate::cluster::service_state::ServiceAnswer;
 use margay_client::operator::OperatorError;
@@ -33,6 +35,8 @@ pub(super) struct FirstOpening {
     opened_store: Marker,
     /// The file that records the nodes that object to a store.
     refused_by: Marker,
+    /// The file with which an operator overrides the recorded objections.
+    permitted: Marker,
     /// Whether the store was missing or being restored at the last poll.
     was_store_missing: bool,
 }
@@ -56,17 +60,19 @@ impl FirstOpening {
         Self {
             opened_store,
             refused_by,
+            permitted: Marker::new(data, PERMITTED_FILE),
             was_store_missing: false,
         }
     }
 
-    /// Records that the store is missing or being restored, so the next store that this node sees is a new one.
-    pub(super) const fn note_no_store(&mut self) {
+    /// Records that the store is missing or being restored, so the next store that this node sees is a new one. An
+    /// operator's permission does not carry over to that store.
+    pub(super) fn note_no_store(&mut self) {
+        self.permitted.remove();
         self.was_store_missing = true;
     }
 
-    /// Makes the recorded objections visible to the other nodes. The file is read each time, because an operator may
-    /// have removed it.
+    /// Makes the recorded objections visible to the other nodes.
     pub(super) fn publish_record(&self) {
         let record = self.read_record();
         service_state::update(|it| it.recorded_objections = record);
@@ -92,12 +98,14 @@ impl FirstOpening {
         }
         self.opened_store.write(&group.to_string());
         self.refused_by.remove();
+        self.permitted.remove();
         service_state::update(|it| it.opened_store = Some(group));
         self.publish_record();
         Ok(())
     }
 
-    /// Fails if a node objects now, or if any node has recorded an objection that was not withdrawn.
+    /// Fails if a node objects now. Unless an operator has permitted the store, also fails if any node has recorded an
+    /// objection that was not withdrawn, or if no majority of the nodes has answered.
     fn require_consent(
         &self,
         nodes: &[ServiceAnswer],
@@ -121,9 +129,10 @@ impl FirstOpening {
             })
             .collect();
 
-        // Other nodes' records are not copied into this file. Otherwise, a record would come back after an operator has
-        // removed it.
         let mut objectors = unwithdrawn(self.read_record().as_ref());
+        for state in nodes.iter().filter_map(member_state) {
+            objectors.extend(unwithdrawn(state.recorded_objections.as_ref()));
+        }
         // Nodes that hang count as objectors only for a new store. An older store may have been served for years, by a
         // release that did not record its opening.
         let unchecked = unchecked_nodes(nodes).filter(|_| is_new_store);
@@ -136,14 +145,17 @@ impl FirstOpening {
         if let Some((_, objection)) = present.into_iter().next() {
             return Err(objection);
         }
-        for state in nodes.iter().filter_map(member_state) {
-            objectors.extend(unwithdrawn(state.recorded_objections.as_ref()));
+        if self.permitted.read().is_some() {
+            return Ok(());
         }
-        let mut objections = objectors.iter().filter_map(|objector| {
+        let unwatched = objectors.iter().find_map(|objector| {
             let situation = why_unwatched(objector, nodes, keyspace)?;
             Some(recorded_objection(objector.node, situation))
         });
-        objections.next().map_or(Ok(()), Err)
+        let objection = unwatched
+            .or_else(|| listed_objection(nodes, group))
+            .or_else(|| missing_majority(nodes));
+        objection.map_or(Ok(()), Err)
     }
 
     fn read_record(&self) -> Option<ObjectionRecord> {
@@ -162,10 +174,10 @@ impl FirstOpening {
 }
 
 /// Returns the answer of a node, unless it is missing or comes from another data directory than the cluster map names.
-/// A node of version 0.1.2 does not name its directory, and its answer is left out too.
+/// A node of version 0.1.2 does not name its directory, and its answer is accepted.
 fn member_state(answer: &ServiceAnswer) -> Option<&ServiceState> {
     let state = answer.state.as_ref().ok();
-    state.filter(|it| it.incarnation == answer.node.incarnation)
+    state.filter(|it| it.incarnation == answer.node.incarnation || it.incarnation.is_zero())
 }
 
 /// Identifies the node that has answered. If none has, it identifies the node that the cluster map has at that address.
@@ -214,13 +226,37 @@ fn unchecked_nodes(nodes: &[ServiceAnswer]) -> impl Iterator<Item = Objector> {
     timed_out.map(objector_at)
 }
 
+/// Returns an objection that a node still has in its record, although it looks withdrawn from here. A copy of the
+/// objector's directory on another host reaches itself under the old address, and so cannot notice that it has moved.
+fn listed_objection(nodes: &[ServiceAnswer], group: GroupId) -> Option<Objection> {
+    nodes.iter().find_map(|answer| {
+        let (store, objectors) = member_state(answer)?.recorded_objections.as_ref()?;
+        let objector = objectors.first().filter(|_| *store == group)?;
+        let situation = format!("node {} still lists as objecting", answer.node.node);
+        Some(recorded_objection(objector.node, &situation))
+    })
+}
+
+/// Returns an objection unless a majority of the nodes has answered.
+fn missing_majority(nodes: &[ServiceAnswer]) -> Option<Objection> {
+    let answers = nodes.iter().filter_map(member_state).count();
+    (answers <= nodes.len() / 2).then(|| Objection {
+        reason: "a majority of the nodes must answer before this door first serves it".to_owned(),
+        remedy: format!("start the other nodes, or {}", permission_remedy()),
+    })
+}
+
 fn recorded_objection(node: NodeId, situation: &str) -> Objection {
     Objection {
         reason: format!("an etcd may have the port of the door on node {node}, which {situation}"),
-        remedy: format!(
-            "to serve this store without that node's door, remove {REFUSED_BY_FILE} from all data directories"
-        ),
+        remedy: permission_remedy(),
     }
+}
+
+fn permission_remedy() -> String {
+    format!(
+        "to serve this store all the same, create the file {PERMITTED_FILE} in the data directory of a node with a door"
+    )
 }
 
 /// Returns whether the node with this state serves the store, or has served it.

@@ -112,7 +112,7 @@ impl PortConflicts {
             }
         }
         // A node without a door polls only once. It must not publish its recorded objections, because it would not
-        // notice when an operator removes them.
+        // notice when they are withdrawn.
         if !self.ports.is_empty() {
             self.first_opening.publish_record();
         }

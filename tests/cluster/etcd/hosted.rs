@@ -415,7 +415,7 @@ fn an_objection_reaches_a_node_that_missed_it_and_outlasts_the_door_and_the_node
     await_outage(&cluster, "which is no member now");
     assert!(doors.iter().take(2).all(|it| it.get("/livez").is_err()));
 
-    fs::remove_file(cluster.nodes[0].data().join("store-refused-by")).unwrap();
+    fs::write(cluster.nodes[0].data().join("store-permitted"), "").unwrap();
     assert_eq!(members(&doors[0]).len(), 2);
     assert_eq!(members(&doors[1]).len(), 2);
 }
@@ -442,10 +442,20 @@ fn a_new_directory_cannot_withdraw_the_objection_of_the_node_that_it_replaces() 
     demand_logged(&cluster.nodes[2], reason);
     assert!(doors.iter().take(2).all(|it| it.get("/livez").is_err()));
 
-    for node in &cluster.nodes[..2] {
-        fs::remove_file(node.data().join("store-refused-by")).unwrap();
-    }
+    // The replacement has a record of its own, so it does not open when the others are away.
+    cluster.nodes[..2].iter_mut().for_each(Node::kill);
+    cluster.nodes[2].kill();
+    assert!(cluster.nodes[2].data().join("store-refused-by").exists());
+    // Without that record, it waits for a majority.
+    fs::remove_file(cluster.nodes[2].data().join("store-refused-by")).unwrap();
+    cluster.nodes[2].start();
+    demand_logged(&cluster.nodes[2], "a majority of the nodes must answer");
+
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    await_outage(&cluster, "which has another data directory now");
+    fs::write(cluster.nodes[1].data().join("store-permitted"), "").unwrap();
     cluster.succeeds(&["health", "--wait"]);
+    assert!(!cluster.nodes[1].data().join("store-permitted").exists());
 }
 
 #[test]
@@ -456,6 +466,11 @@ fn a_node_that_was_moved_to_another_host_cannot_withdraw_its_objection() {
     cluster.nodes[2].kill();
     cluster.nodes[2].change_port();
     start_on_another_host(&mut cluster.nodes[2]);
+    // Until the move, this node takes its old address for its own. Only the others know that it does not answer there.
+    demand_logged(
+        &cluster.nodes[2],
+        "node 3, which node 1 still lists as objecting",
+    );
     cluster.succeeds(&["node", "move", "3", &cluster.nodes[2].address()]);
     demand_logged(&cluster.nodes[0], "node 3, which has another address now");
     assert!(doors.iter().take(2).all(|it| it.get("/livez").is_err()));

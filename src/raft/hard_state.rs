@@ -1,7 +1,13 @@
 //! Saves a replica's hard state (mainly its term and vote), and tracks whether that state is durable.
 //!
-//! A replica must not send a message that depends on its term or vote until they are on disk. So each change is emitted
-//! as an `Effect::SaveHardState`, and the replica remembers the id of that write, for which such messages wait.
+//! A replica must not send a message that depends on its term or vote until they are on disk. The replica emits an
+//! `Effect::SaveHardState` for a changed state, and remembers the id of that write. Such messages wait until the write
+//! is durable.
+//!
+//! The hard state also has a *standing*, which says whether the replica counts towards quorums. An operator can force
+//! an excluded replica to count again, under a new configuration. Until that configuration is appended, the old
+//! standing (`stored_standing`) is saved instead of the current one, so that the replica is still excluded after a
+//! crash.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::HardState;
@@ -18,6 +24,7 @@ impl Replica {
         }
     }
 
+    /// Emits the write for `save_hard_state`. Panics if the term has decreased, or a vote has changed within a term.
     #[cold]
     #[inline(never)]
     fn write_hard_state(&mut self, effects: &mut Vec<Effect>) {
@@ -36,8 +43,10 @@ impl Replica {
         effects.push(Effect::SaveHardState { write, hard_state });
     }
 
-    /// Sets [`HardState::copied_to`], a value that Raft only stores for its caller, and emits a write that saves it. No
-    /// message waits for this write, because the term and the vote do not change.
+    /// Sets [`HardState::copied_to`], and emits a write that saves it.
+    ///
+    /// The value names the member that was sent a snapshot whose state a majority had not confirmed. Raft only stores
+    /// it for the caller. No message waits for this write, because the term and the vote do not change.
     pub fn save_copied_to(&mut self, copied_to: Option<ReplicaNumber>, effects: &mut Vec<Effect>) {
         (self.hard_state.copied_to, self.saved.copied_to) = (copied_to, copied_to);
         let standing = self.memory.stored_standing.unwrap_or(self.saved.standing);

@@ -1,7 +1,8 @@
-//! Checks the invariants that a replica's state must satisfy between any two inputs.
+//! Checks the invariants of a replica's state. They must hold whenever the replica has finished handling an input, such
+//! as a message or a tick.
 //!
-//! Tests and the simulator run the check after each step, to catch a bug close to its cause. `Replica::new` also runs
-//! it on the recovered state.
+//! Tests and the simulator run the check to catch a bug close to its cause. `Replica::new` also runs it on the
+//! recovered state.
 
 use crate::replica::Replica;
 use crate::state::role::{Leader, RoleState};
@@ -33,6 +34,8 @@ impl Replica {
         }
     }
 
+    /// Checks the order of the log's indexes. The *floor* is the last entry that was compacted away, and the *stable*
+    /// index is the one up to which the members have the log on disk.
     fn check_indexes(&self) {
         let last_index = self.log.last_index();
         assert!(
@@ -57,6 +60,8 @@ impl Replica {
         );
     }
 
+    /// Checks the list of configurations, which must hold one committed configuration followed by the uncommitted ones.
+    /// Also checks that the flags cached from this list are up to date.
     fn check_configurations(&self) {
         assert_eq!(
             (self.alone, self.all_vote),
@@ -82,6 +87,7 @@ impl Replica {
         );
     }
 
+    /// Checks the outgoing messages that are held back until a write is durable.
     fn check_held(&self) {
         assert!(
             self.held.iter().is_sorted_by_key(|held| held.write),
@@ -95,6 +101,7 @@ impl Replica {
         );
     }
 
+    /// Checks the leader's term, its first entry of that term, and its view of the other members' progress.
     fn check_leader(&self, leader: &Leader) {
         let last_index = self.log.last_index();
         assert!(

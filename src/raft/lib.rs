@@ -14,22 +14,21 @@
 //! ```
 //!
 //! The caller stores the entries. The replica knows only their index, term, kind and size, and refers to them by index
-//! ranges. It reads only the payload of configuration entries, which take effect as soon as they are appended.
+//! ranges. The only payloads that it reads are those of configuration entries. A configuration takes effect as soon as
+//! it is appended.
 //!
 //! Comments cite the *thesis*: Diego Ongaro, *Consensus: Bridging Theory and Practice*, 2014.
 //!
 //! # Modules
 //!
-//! The modules form layers, listed here from top to bottom. Each imports only from the layers below it. Calls also go
-//! upwards, because the top layer adds methods to [`Replica`], and `replica` dispatches inputs to these methods.
+//! The modules form four layers, listed from top to bottom. No module imports from a higher layer.
 //!
-//! ```text
-//!   leadership   elections, roles, timeouts       agreement   replication, membership changes, reads
-//!   replica      the replica's data and its main entry points
-//!                (`hard_state` saves the term and vote, `status` has getters, `invariants` checks the state)
-//!   state        the components of a replica's state
-//!   interface    messages, effects, entries, options, configurations
-//! ```
+//! 1. `leadership` (elections, roles, timeouts) and `agreement` (replication, membership changes, reads) implement the
+//!    protocol, as methods of [`Replica`].
+//! 2. `replica` defines the struct, and dispatches inputs to those methods. `hard_state` saves the term and the vote,
+//!    `status` has getters, and `invariants` checks the state.
+//! 3. `state` defines the components of a replica's state.
+//! 4. `interface` defines messages, effects, entries, options and configurations.
 //!
 //! # Invariants
 //!
@@ -44,13 +43,13 @@
 //!   `may_defer_flush` allows postponing it.
 //! * Perform writes in the order of their ids, including the writes of proposed entries. Report a write only when it is
 //!   durable.
-//! * When a peer has restarted, call `on_member_restart` before passing in the first message from its new process, and
-//!   drop the messages from its old process.
+//! * When a peer has restarted, call `on_member_restart` before passing in the first message from its new process. Drop
+//!   the messages from its old process.
 //! * At startup, pass in only a commit index that was read from the replica's own disk.
 //!
 //! # Tasks that are left to the caller
 //!
-//! * Measuring the time of a lease. See [`Replica::lease_end`].
+//! * Measuring the leader's lease on a real clock. See [`Replica::lease_end`].
 //! * Sending a checkpoint (a snapshot) to a member that needs entries which were compacted away. Such a member is in
 //!   the mode [`ReplicationMode::Stream`]. The receiving side passes the checkpoint to [`Replica::install`].
 //! * Deciding from a learner's progress when to promote it to a voter.

@@ -1,16 +1,17 @@
 //! Defines `Replica`, which holds the Raft state of one member of a group, and its main entry points.
 //!
-//! The protocol itself is in the `impl Replica` blocks of `leadership` and `agreement`. This file calls their methods,
-//! but imports nothing from them. It enforces two rules that apply everywhere:
+//! The *caller* is the code that drives the replica: it stores the entries, sends the messages and runs the state
+//! machine. An *input* is an event that the caller passes in, such as a message or a tick. The log's *floor* is the
+//! position just before its first entry. The entries up to the floor were compacted away.
 //!
-//! * **Terms.** [`Replica::step`] and `on_append` call `learn_term` before they handle a message, so a greater term is
-//!   adopted first (thesis 3.3). `term_to_learn` lists the exceptions, such as requests that must not disturb a working
+//! The protocol itself is in the `impl Replica` blocks of `leadership` and `agreement`. This file dispatches inputs to
+//! them, and enforces two general rules:
+//!
+//! * **Terms.** If a message has a greater term, [`Replica::step`] and `on_append` adopt that term before handling the
+//!   message (thesis 3.3). `term_to_learn` lists the exceptions, such as requests that must not disturb a working
 //!   leader (thesis 9.6, 4.2.3).
 //! * **Durability.** A changed hard state is written before any message that depends on it is sent. A vote or an
-//!   acknowledgement waits in `held` until the write that backs it is durable (thesis 3.8).
-//!
-//! The *caller* is the code that drives the replica: it stores the entries, sends the messages and runs the state
-//! machine. The log's *floor* is the position just before its first entry; the entries up to there were compacted away.
+//!   acknowledgement waits in `held` until the write that it depends on is durable (thesis 3.8).
 
 use crate::interface::configuration::Configuration;
 use crate::interface::effects::{Effect, Role, WriteId};
@@ -40,17 +41,18 @@ pub struct RecoveredState {
     pub term_runs: Vec<TermRun>,
     /// The index of the last entry, or the index of the floor if the log is empty.
     pub last_index: Index,
-    /// The last index that this replica's own disk shows to be committed, which is at least the index of its checkpoint
-    /// (its snapshot).
+    /// The last index that this replica's own disk shows to be committed. It is at least the index of the replica's
+    /// checkpoint (its snapshot).
     ///
-    /// The commit index from before the restart must not be used. It may have been ahead of the disk, which can still
-    /// contain older entries that conflict with committed ones.
+    /// Do not use the commit index that was in memory before the restart. Below that index, the disk may still hold
+    /// stale entries whose committed replacements were never written.
     pub commit_index: Index,
-    /// The configurations with their log indexes, in ascending order: the newest one at or below the commit index, and
-    /// then all later ones. The first index may be that of the floor, or zero. The list is empty if the replica has not
-    /// received a configuration yet.
+    /// The configurations with their log indexes, in ascending order. The first is the newest one at or below the
+    /// commit index, and its index may be given as the floor's index or as zero. The list is empty if the replica has
+    /// not received a configuration yet.
     pub configurations: Vec<(Index, Configuration)>,
-    /// The bytes of the latest `Effect::SaveMemory`, or empty if there was none.
+    /// The saved record of the other members' acknowledgements: the bytes of the latest `Effect::SaveMemory`, or empty
+    /// if there was none.
     pub memory: Vec<u8>,
 }
 
@@ -109,8 +111,8 @@ impl core::error::Error for ProposeError {}
 
 /// The Raft state of one member of a group.
 ///
-/// The struct is `repr(C)`, so the fields are laid out in the order of their declaration. The fields that heartbeats
-/// and ticks use come first, because with thousands of groups, an access to a replica usually misses the CPU cache.
+/// With thousands of groups, an access to a replica usually misses the CPU cache. The fields that heartbeats and ticks
+/// use therefore come first, where they share few cache lines. `repr(C)` preserves this order.
 #[derive(Clone, Debug)]
 #[repr(C)]
 pub struct Replica {
@@ -132,11 +134,11 @@ pub struct Replica {
     pub(crate) begins_with_snapshot: bool,
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
-    /// The length of the *silent start*, the period after startup in which this replica does not vote. It starts out as
-    /// the minimum election timeout, which outlasts any lease that relied on this replica before the restart.
+    /// The length of the *silent start*, the period after startup in which this replica does not vote. It is at least
+    /// the minimum election timeout at startup, so that it outlasts any lease that relied on this replica before.
     pub(crate) silent_start_ticks: u32,
-    /// Ticks since this replica last heard from a leader, or since it started. Until this reaches the minimum election
-    /// timeout, the replica refuses votes, except in a leadership transfer.
+    /// Ticks since this replica last heard from a leader, or since it started. While this is below the minimum election
+    /// timeout, the replica refuses to vote, except in a leadership transfer.
     pub(crate) since_leader_ticks: u32,
     /// Ticks since the election timer was last reset.
     pub(crate) election_ticks: u32,
@@ -150,8 +152,8 @@ pub struct Replica {
     /// The id of the write that saves the latest [`HardState::copied_to`].
     pub(crate) copied_to_saved_by: WriteId,
     pub(crate) commit_index: Index,
-    /// The index up to which the log has reached the disks of all members, except for non-voters that the group never
-    /// waits for. A member that was added later may still lack these entries.
+    /// The index up to which the log is durable on all members. Passive learners, which the group never waits for, are
+    /// not counted. A newly added member may also still lack these entries.
     pub(crate) stable_index: Index,
     /// The role, term and leader that were last reported to the caller.
     reported: (Role, Term, Option<ReplicaNumber>),
@@ -161,7 +163,8 @@ pub struct Replica {
     /// The outgoing messages that wait for a write.
     pub(crate) held: HeldMessages,
     pub(crate) log: Log,
-    /// The state with which disk rollbacks are detected, such as the record of the other members' acknowledgements.
+    /// The state that serves to detect that a member's disk was rolled back. It includes the record of the other
+    /// members' acknowledgements.
     pub(crate) memory: MemoryState,
     /// The latest committed configuration, followed by the uncommitted ones, each with its log index.
     pub(crate) configurations: Vec<(Index, Configuration)>,
@@ -376,9 +379,8 @@ impl Replica {
         self.applies = applies;
     }
 
-    /// Sets whether this replica wants a checkpoint (a snapshot), for example because this group's entries prevent it
-    /// from freeing log space. The next heartbeat response reports this to the leader, whose caller decides whether to
-    /// take one.
+    /// Sets whether this replica wants a checkpoint (a snapshot), for example to free log space. The next heartbeat
+    /// response reports this to the leader. The leader's caller then decides whether to take a checkpoint.
     pub fn set_wants_checkpoint(&mut self, wants_checkpoint: bool) {
         self.wants_checkpoint = wants_checkpoint;
     }
@@ -404,8 +406,8 @@ impl Replica {
         self.log.raise_floor(floor);
     }
 
-    /// Appends an entry of the leader's term to the in-memory log. Its record must be written separately: by the caller
-    /// for a proposal, or through `Effect::StoreOwn` for an entry that Raft created.
+    /// Appends an entry of the leader's term to the in-memory log, but does not write it to disk. The caller writes a
+    /// proposed entry itself. An entry that Raft created is written through `Effect::StoreOwn`.
     #[inline(always)]
     pub(crate) fn append_as_leader(&mut self, size_bytes: u32) -> ProposedEntry {
         debug_assert!(self.is_leader(), "only a leader appends");
@@ -436,6 +438,10 @@ impl Replica {
         self.send_once_durable(HeldMessage { write, to, message }, effects);
     }
 
+    /// Sends a message now if the write that it depends on is durable, and otherwise holds it back.
+    ///
+    /// Just after startup, a *promise* (such as a vote or an acknowledgement) may be dropped instead, because the
+    /// replica is still checking whether it has lost data.
     fn send_once_durable(&mut self, held: HeldMessage, effects: &mut Vec<Effect>) {
         if held.message.is_promise() && self.withholds_promises() {
             return;

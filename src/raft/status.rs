@@ -1,5 +1,5 @@
-//! Provides read-only access to a replica's state, for the code that drives the replica, for tests and for status
-//! reports.
+//! Provides read-only access to a replica's state. It is used by the code that drives the replica, by tests and by
+//! status reports.
 
 use crate::interface::configuration::Configuration;
 use crate::interface::effects::Role;
@@ -121,9 +121,11 @@ impl Replica {
         self.log.floor()
     }
 
-    /// Returns the highest index that is known to have become durable on all members, except the passive ones
-    /// (non-voters that the group never waits for). A member that was added later may still lack these entries. A
-    /// follower learns this index from its leaders.
+    /// Returns the highest index that is known to be committed, and durable on all members. A follower learns this
+    /// index from the leader.
+    ///
+    /// Two kinds of members may still lack these entries: passive members (non-voters that the group never waits for),
+    /// and members that were added after the index was reached.
     #[must_use]
     pub fn stable_index(&self) -> Index {
         self.stable_index

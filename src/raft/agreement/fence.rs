@@ -1,40 +1,43 @@
-//! Excludes a replica that has forgotten its promises from all quorums, and stops replicas whose logs have diverged.
+//! Excludes a replica that has lost durable state from all quorums, and stops replicas whose logs have diverged.
 //!
 //! Raft is safe only if each replica remembers its *promises*: its term, its vote, and the entries that it
 //! acknowledged. After a disk rollback, a replica may have lost some of them, and could help to elect a leader that
-//! lacks committed entries. `recollection` detects the loss. This file handles the consequences, by changing the
-//! replica's *standing*:
+//! lacks committed entries. The module `recollection` detects the loss. This file handles the consequences, by changing
+//! the replica's *standing*:
 //!
 //! ```text
-//!              proof of the loss             all other voters reported their terms, leader sent Readmission
-//!     Intact ─────────────────────> Fenced ─────────────────────────────────────────────────────────────> Intact
-//!       └── the leader's log contradicts a committed entry ──> Split (until an operator intervenes)
+//!   Intact ──> Fenced   the replica has forgotten promises, or may have
+//!   Fenced ──> Intact   the leader readmits the replica
+//!   any    ──> Split    the replica's log has diverged from another member's; an operator must intervene
 //! ```
 //!
-//! **Fenced.** The standing is part of the hard state, so it is durable before the replica sends another response. A
-//! fenced replica still adopts newer terms and stores entries, but its responses only show the leader which entries to
-//! send next. They do not count towards an election, a commit, a read, the leader's quorum check, or the stable index
-//! (up to which the members have the log on disk). A fenced replica does not campaign and serves no reads.
+//! **Fenced.** A fenced replica does not campaign and serves no reads. It still adopts newer terms and stores entries,
+//! but its responses only show the leader which entries to send next. They do not count towards an election, a commit,
+//! a read or the leader's quorum check. Nor do they advance the stable index (up to which the members have the log on
+//! disk). The standing is part of the hard state, so it is durable before the replica sends another response.
 //!
 //! A fenced replica becomes intact again when two conditions hold:
 //!
-//! * It has learned the terms of *all* other voters. It may have forgotten a vote for any of them, but a candidate
-//!   makes its term durable before it requests votes, so no forgotten vote has a greater term than they report. Without
-//!   this condition, replica `r` could forget that it voted for `a` in term 9, and follow `b`, the old leader of
-//!   term 8. Then `b` would commit an entry with `r`'s acknowledgement, while `a` leads with `r`'s vote and lacks that
-//!   entry.
-//! * It has the log on disk up to an index that the leader names. The leader names an index only when a quorum without
-//!   fenced members has the log up to there, including an entry of the leader's term. Those members remember their
-//!   promises, so that part of the log contains every entry that was committed with the help of a forgotten promise.
+//! * It has learned the current terms of *all* other voters. A candidate saves its term before it requests votes, so
+//!   the highest of these terms is at least the term of any forgotten vote.
+//! * It has the log on disk up to an index that the leader chooses. A quorum without fenced members must already have
+//!   the log up to that index, including an entry of the leader's term. That part of the log therefore contains every
+//!   entry that was committed with the help of a forgotten promise.
 //!
-//! The readmitting leader must not owe its election to the fenced replica. A leader that learns that it was elected
-//! with the vote of a fenced replica therefore steps down, and campaigns again in a new term.
+//! The first condition prevents this case: replica R forgets that it voted for A in term 9, and follows B, the old
+//! leader of term 8. B commits an entry with R's acknowledgement. Meanwhile A leads with R's vote, and lacks that
+//! entry.
 //!
-//! **Split.** If a leader's log contradicts an entry that this replica has committed, promises were forgotten before
-//! the loss was detected. Clients may have seen both entries succeed, so neither side may delete its entry. This
-//! replica becomes split, and so does the leader if this replica is a voter. Each records the other in its evidence.
-//! `lineage` detects more cases of divergence, by comparing the terms of the two logs. Once that comparison is enabled,
-//! a split replica neither stores nor deletes entries.
+//! The leader that readmits a replica must not have been elected with that replica's vote. If a leader learns that a
+//! member who voted for it is fenced, it steps down and campaigns again in a new term.
+//!
+//! **Split.** If a leader's log contradicts an entry that this replica has committed, the logs diverged before the
+//! rollback was detected. Clients may have seen both entries succeed, so neither side may delete its entry. This
+//! replica becomes split. If it is a voter, the leader becomes split too. Each records which member it disagrees with
+//! (see `evidence`).
+//!
+//! The module `lineage` detects more cases of divergence, by comparing the terms of the two logs. Once that comparison
+//! is enabled, a split replica ignores appends.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -58,7 +61,8 @@ impl Replica {
     }
 
     /// Returns why this replica is fenced or split: the member that revealed the problem, and the entry that is missing
-    /// or different in the local log. After `stand_aside`, it names only the member whose log the operator kept.
+    /// or different in the local log. If an operator excluded this replica in favor of another member (`stand_aside`),
+    /// the evidence names that member and no entry.
     ///
     /// Returns `None` if the replica is intact, or if no member has supplied such evidence since the replica started.
     #[must_use]
@@ -67,8 +71,8 @@ impl Replica {
         evidence.filter(|_| self.standing() != Standing::Intact)
     }
 
-    /// Marks this replica as split. The caller has found that its committed entries have diverged from the group's log,
-    /// or come from two logs that diverged. Does nothing before `enable_rollback_checks`.
+    /// Marks this replica as split. Call this if its committed entries differ from the group's log, or are a mix of two
+    /// diverged logs. Does nothing before `enable_rollback_checks`.
     pub fn on_diverged_commits(&mut self, effects: &mut Vec<Effect>) {
         if self.memory.detects_rollbacks && self.standing() != Standing::Split {
             self.memory.evidence = None;
@@ -105,8 +109,8 @@ impl Replica {
         evidence.is_some_and(|it| it.promises.answered > Term::ZERO)
     }
 
-    /// Returns whether this replica must ignore appends because it is split. This applies only once the checks in
-    /// `lineage` are enabled. Without them, a replica can detect a contradiction only from the leader's appends.
+    /// Returns whether this replica is split and must ignore appends. Returns `false` until the checks in `lineage` are
+    /// enabled, because appends are until then the only way to detect a contradiction.
     pub(crate) fn ignores_appends(&self) -> bool {
         self.hard_state.standing == Standing::Split && self.compares_lineages()
     }
@@ -140,7 +144,7 @@ impl Replica {
     /// it has restarted or followed another leader since.
     ///
     /// A leader that was rolled back may have appended new entries with the same indexes and term as the entries that
-    /// it forgot. No later leader could distinguish the two versions.
+    /// it forgot. The new entries must go, because no later leader could tell the two versions apart.
     fn truncate_own_entries(&mut self, effects: &mut Vec<Effect>) {
         if self.standing() == Standing::Fenced
             && !self.is_leader()
@@ -153,6 +157,8 @@ impl Replica {
         }
     }
 
+    /// Changes the standing to fenced or split. The replica becomes a follower, drops the messages that wait for a disk
+    /// write, and starts a recall (a query of what the other members remember about it) unless one is in progress.
     fn lose_standing(&mut self, standing: Standing, effects: &mut Vec<Effect>) {
         assert!(
             standing != Standing::Intact,
@@ -168,9 +174,8 @@ impl Replica {
         effects.push(Effect::StandingChanged { standing });
     }
 
-    /// Records on the leader whether a member is fenced, which the member states in each response. The leader steps
-    /// down and campaigns again if a newly fenced member had voted for it. Returns whether this replica is still the
-    /// leader.
+    /// Records whether the member `from` is fenced, as stated in its response to this leader. The leader steps down and
+    /// campaigns again if a newly fenced member had voted for it. Returns whether this replica is still the leader.
     pub(crate) fn update_member_standing(
         &mut self,
         from: ReplicaNumber,
@@ -219,8 +224,8 @@ impl Replica {
         }
     }
 
-    /// Returns the index up to which a fenced member needs the log to be readmitted, which is the commit index. Returns
-    /// `None` until an entry of this term is committed, and a quorum without fenced members has all committed entries.
+    /// Returns the commit index, as the index that a fenced member must reach to be readmitted. Returns `None` unless
+    /// an entry of this term is committed and a quorum without fenced members has all committed entries.
     fn readmission_index(&self) -> Option<Index> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
@@ -255,7 +260,8 @@ impl Replica {
         // leader is harmless, because the leader has already won the term.
         self.hard_state.voted_for.get_or_insert(from);
         self.memory.evidence = None;
-        // From here on, compare what the members remember with the current state, not with the state at startup.
+        // The other members may remember promises that this replica makes from now on. Compare their reports with the
+        // current state, and no longer with the state at startup.
         if let Some(recall) = &mut self.memory.recall {
             recall.is_startup_check = false;
         }
@@ -334,6 +340,7 @@ impl Replica {
         self.become_split(member, promises, effects);
     }
 
+    /// Marks this replica as split. The evidence names the member `by`, and `promises` holds the disputed position.
     fn become_split(
         &mut self,
         by: ReplicaNumber,

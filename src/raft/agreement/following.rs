@@ -5,26 +5,26 @@
 //! with index 5 and term 2:
 //!
 //! ```text
-//!   terms in the local log   1 1 2 2 2 3 3
-//!   append                   previous = 5@2, entries 6@4 7@4
-//!                              │              │
-//!                              │              └─ first conflict: 6@3 is not 6@4. Truncate from 6, store 6..7.
-//!                              └─ matches, so the logs match up to 5 (log matching, thesis 3.5)
+//!   local log   ... 5@2 6@3 7@3
+//!   append          5@2 6@4 7@4   `previous` is 5@2 and matches; the first conflict is at index 6
+//!   result      ... 5@2 6@4 7@4
 //! ```
 //!
-//! An entry is *proven* once the follower knows that it matches the log of the current leader. A *round* is a sequence
-//! number that the leader puts in its requests and the follower echoes, so that the leader knows how recent a response
-//! is. The log's *floor* is the position just before its first entry; the entries up to there were compacted away.
+//! Terms used in this file:
+//! * An entry is *proven* once the follower knows that it matches the log of the current leader (log matching, thesis
+//!   3.5).
+//! * A *round* is a sequence number that the leader puts in its requests. The follower echoes it, so that the leader
+//!   knows how recent a response is.
+//! * The log's *floor* is the position just before its first entry. The entries up to there were compacted away.
 //!
 //! Invariants:
-//! * An append deletes entries only from the first conflict with the current leader's entries on. A short or delayed
-//!   append deletes nothing.
-//! * An append never deletes committed or proven entries. Only a faulty leader would ask for that.
-//! * A successful append response acknowledges only the entries that its own request proved, and is sent once they are
-//!   durable.
-//! * A follower without space for new entries still responds without waiting for pending entry writes, and reports the
-//!   entries that are already durable. The leader needs that index, especially when the follower can accept nothing
-//!   more.
+//! * An append deletes only the first conflicting entry and the entries after it. An append without a conflict deletes
+//!   nothing, even if it is short or delayed.
+//! * An append never deletes committed or proven entries.
+//! * A successful append response acknowledges no entry beyond the end of its request. It is sent once the acknowledged
+//!   entries are durable.
+//! * A follower that has no space for new entries acknowledges only the entries that are already durable, and does not
+//!   wait for pending entry writes. The leader thus still learns how much of the log the follower has.
 //! * The commit index never exceeds the last proven entry.
 
 use crate::interface::configuration::Configuration;
@@ -46,9 +46,9 @@ const NO_ROUND: Round = Round(0);
 
 /// How the entries of an append relate to the local log.
 enum LogMatch {
-    /// There is no conflict. The log already has the append's entries before this offset, and the rest are new.
+    /// There is no conflict. The value is the number of leading entries that the log already has. The rest are new.
     Continues(usize),
-    /// The append's entry at this offset is the first that conflicts with the log.
+    /// The value is the offset, within the append, of the first entry that conflicts with the log.
     Conflicts(usize),
 }
 
@@ -106,8 +106,8 @@ impl Replica {
         } else if self.try_follow(from, effects) {
             self.receive_entries(from, append, (entries, mode), effects);
             if matches!(&self.role, RoleState::Follower(it) if it.round < append.round) {
-                // Only a heartbeat response can ask the leader for a checkpoint (a snapshot, which frees log space).
-                // Send one now, because a full disk cannot wait for the next heartbeat.
+                // This follower may need the leader to take a checkpoint (a snapshot, which frees log space). Only a
+                // heartbeat response can ask for one. A full disk is urgent, so send that response now.
                 if self.wants_checkpoint {
                     self.answer_heartbeat(from, append.round, self.proven(), effects);
                 }
@@ -145,8 +145,9 @@ impl Replica {
         }
     }
 
-    /// Does the follower's periodic work. If needed, it asks the leader for the terms of its log (see `lineage`), and
-    /// saves its record of the other members' acknowledgements (see `recollection`).
+    /// Does the follower's periodic work, if any is due:
+    /// * It asks the leader which terms the leader's log contains (see `lineage`).
+    /// * It saves its record of the other members' acknowledgements (see `recollection`).
     ///
     /// Called for each heartbeat of the current leader. Appends replace most heartbeats under load, so it is also
     /// called for each append that starts a new round.
@@ -222,6 +223,8 @@ impl Replica {
         true
     }
 
+    /// Checks an append of the current leader against the log, truncates at a conflict, stores the new entries, and
+    /// responds. A contradiction of a committed entry is reported as a divergence if rollback detection is enabled.
     fn receive_entries(
         &mut self,
         from: ReplicaNumber,
@@ -300,7 +303,7 @@ impl Replica {
             self.log.last_index()
         );
         let durable_index = self.durability.durable_index();
-        // The leader should learn at once that no entries were accepted, so do not wait for the disk.
+        // In `Drops` mode, do not wait for the disk: the leader should learn at once that the new entries were dropped.
         let last = match mode {
             AppendMode::Stores => last,
             AppendMode::Drops => last.min(durable_index),
@@ -317,7 +320,7 @@ impl Replica {
     }
 
     /// Returns whether the local log matches the leader's log up to `previous`. Entries below the floor are committed,
-    /// so they are assumed to match unless a different term is on record for that index.
+    /// so they are assumed to match, unless this replica remembers a different term for that index.
     fn matches_at(&self, previous: Position) -> bool {
         if mutant::is(Mutant::AppendWithoutCheck) && previous.index <= self.log.last_index() {
             return true;
@@ -403,13 +406,15 @@ impl Replica {
         }
     }
 
-    /// Adopts the leader's stable index, capped at the local commit index. Up to the stable index, the log has reached
-    /// the disks of all members, except for non-voters that the group never waits for and members that were added
-    /// later.
+    /// Adopts the leader's stable index, capped at the local commit index.
+    ///
+    /// The stable index is the index up to which the members have the log on disk. It ignores non-voters that the group
+    /// never waits for, and members that joined after the index was reached.
     fn advance_stable_index(&mut self, stable_index: Index) {
         self.stable_index = self.stable_index.max(stable_index.min(self.commit_index));
     }
 
+    /// Rejects an append. The response includes a hint: the last position at which the two logs may still match.
     fn refuse_append(
         &mut self,
         from: ReplicaNumber,
@@ -462,17 +467,19 @@ impl Replica {
         }
     }
 
-    /// Returns the stickiness period that this follower reports. For this long after hearing from the leader, it does
-    /// not vote for another candidate, except in an election that the leader initiates.
+    /// Returns the duration of leader stickiness that this follower reports to the leader. For this long after hearing
+    /// from the leader, the follower votes for no other candidate, except in an election that the leader initiates.
     fn sticky_ticks(&self) -> Ticks {
         let options = &self.options;
         options.election_ticks_min.min(options.sticky_ticks_max)
     }
 }
 
-/// Returns whether a correct leader could have sent this append. The entries must follow `previous` without gaps, and
-/// their count must fit the request. Their terms must not decrease or exceed the leader's term, and configurations must
-/// decode.
+/// Returns whether a correct leader could have sent this append:
+/// * The entries follow `previous` without gaps.
+/// * They end at `append.last`, or earlier if `append.may_shorten` is set.
+/// * Their terms neither decrease nor exceed the leader's term.
+/// * Each configuration entry can be decoded.
 fn is_well_formed(append: &AppendEntries, entries: &[EntryView<'_>]) -> bool {
     let previous = append.previous;
     let Some(announced) = append.last.number().checked_sub(previous.index.number()) else {

@@ -7,28 +7,30 @@
 //! To detect this, replicas compare *lineages*. A lineage lists the terms of a log with their index ranges, including
 //! entries that were compacted away. It also has each term's *mark*, a random number that the term's leader chose.
 //!
-//! When voter A returns, it can be in one of three situations:
+//! When A returns, Raft's check misses the problem in three cases:
 //!
-//! * The leader has compacted its log at the entry's index. Its lineage shows a different term at that index.
-//! * The leader was elected in a term that already had a leader, so different entries have the same index and term. Its
-//!   lineage shows a different mark for that term.
-//! * A does not know that the entry was committed, because it never learned of the commit or had not saved it. The
-//!   warning sign comes from B, which reports that it restarted with fewer entries than it had acknowledged to A, and
-//!   has entered a later term since.
+//! 1. The leader has compacted its log past the entry, so no append conflicts with it. The leader's lineage reveals a
+//!    different term at the entry's index.
 //!
-//! In the first two cases, A becomes *split*, and so does the leader if A is a voter. A split replica stops taking part
-//! until an operator decides (see `fence`).
+//! 2. The leader was elected in a term that already had a leader, so different entries have the same index and term.
+//!    The leader's lineage reveals a different mark for that term.
 //!
-//! In the third case it is unknown whether the entry was committed, so only A becomes split. B's report may arrive
-//! late, so a replica that has just started waits briefly for all voters before it deletes entries. If the report
-//! arrives after the deletion, the replica records a *possible loss* for the operator.
+//! 3. A does not know that the entry was committed, so the conflict looks ordinary. Here B reveals the problem: it
+//!    reports its last index at startup, and A sees that B had acknowledged more.
+//!
+//! In the first two cases, A becomes *split*: it counts towards no quorum until an operator decides which log to keep
+//! (see `fence`). The leader becomes split too, unless A is a non-voter.
+//!
+//! In the third case A cannot tell whether the entry was committed, so only A becomes split. B's report may arrive
+//! late. A replica that has just started therefore waits briefly to hear from all voters before it deletes entries. If
+//! the report arrives after the deletion, the replica records a *possible loss* for the operator.
 //!
 //! A leader sends its [`Lineage`] before its first entries, on a new connection, and on request. A follower installs no
-//! snapshot from a leader until it has compared that leader's lineage.
+//! snapshot from a leader until it has compared that leader's lineage with its own.
 //!
-//! All of this is disabled until every member understands lineage messages. The replica learns that from a call of
-//! `enable_lineages`, or by receiving such a message. Lineages are saved in the replica's *memory*, the durable record
-//! of what it knows about the other members (see `recollection`).
+//! Lineages are disabled until every member understands lineage messages. A call of `enable_lineages` enables them, and
+//! so does receiving such a message. They are saved in the replica's *memory*, its durable record of what it knows
+//! about the other members (see `recollection`).
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -41,7 +43,7 @@ use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
 /// How long after startup a replica waits to hear from all voters before it deletes entries, in multiples of the
-/// maximum election timeout. A node that is running connects within that time.
+/// maximum election timeout. This gives the running nodes time to connect.
 const VOTERS_WAIT_ELECTIONS: u32 = 2;
 
 impl Replica {
@@ -56,8 +58,8 @@ impl Replica {
         }
     }
 
-    /// Returns whether this replica compares lineages. If it does, earlier versions of Margay cannot read the data that
-    /// it saves with `Effect::SaveMemory`.
+    /// Returns whether lineages are enabled. If they are, the memory is saved (`Effect::SaveMemory`) in a format that
+    /// versions of Margay without lineages cannot read.
     #[must_use]
     pub fn compares_lineages(&self) -> bool {
         self.memory.lineage_state.is_some()
@@ -65,8 +67,8 @@ impl Replica {
 
     /// Returns the known terms of the whole log, including compacted entries.
     ///
-    /// If there are too many terms, some are omitted, starting with those that end before `stable_index`. Up to that
-    /// index, the log is known to be on the other members' disks too.
+    /// A lineage holds a limited number of terms. The first to be omitted are those that end before `stable_index`, the
+    /// index up to which the other members have the log on disk.
     #[must_use]
     pub fn lineage(&self) -> Lineage {
         let known = self.known_terms().without_empty_terms();
@@ -81,7 +83,7 @@ impl Replica {
         known.up_to(self.commit_index).shortened(self.stable_index)
     }
 
-    /// Returns the data that this replica may have lost or discarded since an operator last acknowledged such losses.
+    /// Returns the record of possible data losses that no operator has acknowledged yet.
     #[must_use]
     pub fn possible_losses(&self) -> PossibleLosses {
         let state = self.memory.lineage_state.as_ref();
@@ -94,9 +96,11 @@ impl Replica {
         self.update_losses(effects, |losses| losses.state_replaced = Some(index));
     }
 
-    /// Records a possible loss: the disk was rolled back, but this replica must keep counting towards quorums, for
-    /// example because the other voters form no quorum without it. Clients may have received responses for entries
-    /// after the current end of its log. Does nothing while lineages are disabled.
+    /// Records a possible loss: entries after the end of the log may have been lost, although clients saw them succeed.
+    /// Does nothing while lineages are disabled.
+    ///
+    /// Call this if the disk was rolled back, but this replica must keep counting towards quorums, for example because
+    /// the other voters form no quorum without it.
     pub fn note_tail_lost(&mut self, effects: &mut Vec<Effect>) {
         let from = self.log.last_index().next();
         self.update_losses(effects, |losses| losses.tail_deleted = Some(from));
@@ -143,8 +147,8 @@ impl Replica {
 
     /// Returns whether a snapshot from the current leader may be installed.
     ///
-    /// With lineages enabled, the leader's lineage must have been compared first. If it conflicts with uncommitted
-    /// local entries, a replica that has just started also waits briefly to hear from all voters.
+    /// With lineages enabled, the leader's lineage must have been compared first. If that lineage conflicts with
+    /// uncommitted local entries, a replica that has just started must also finish its wait for the voters.
     #[must_use]
     pub fn may_install_snapshot(&self) -> bool {
         self.memory.lineage_state.as_ref().is_none_or(|state| {
@@ -187,11 +191,13 @@ impl Replica {
         }
     }
 
-    /// Sends the term and the last index that this replica had at startup to the member `to`.
+    /// Sends the member `to` the term and the last index that this replica had at startup, so that `to` can check for
+    /// lost entries (case 3 in the file header).
     ///
-    /// After startup, a replica asks each member whether it has lost entries (see `recollection`). If it enters a later
-    /// term before `to` has answered, it may have voted with an incomplete log. Only then is this message sent, so that
-    /// `to` can check.
+    /// After startup, a replica asks the other members whether they remember entries that it has lost (see
+    /// `recollection`). This message is sent only if the replica has entered a later term while that check is open,
+    /// because it may then have voted with an incomplete log. A member that may already know of acknowledgements made
+    /// since startup is skipped.
     pub(crate) fn send_start_position(&self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
         let Some(recall) = self.memory.recall.as_ref().filter(|it| it.is_startup_check) else {
             return;
@@ -253,12 +259,13 @@ impl Replica {
         Some((committed.shortened(self.stable_index), losses))
     }
 
-    /// Compares the leader's lineage with the local one. If it contradicts a committed entry, this replica becomes
-    /// split and sends its committed lineage to the leader.
+    /// Compares the leader's lineage with the local one. If the leader's lineage contradicts a committed entry, this
+    /// replica becomes split and sends its committed lineage to the leader.
     ///
-    /// Otherwise this replica records any conflict with uncommitted entries. It adopts all of the leader's marks, even
-    /// for terms of which it has no entries yet. It also adopts the leader's terms for the entries that were compacted
-    /// locally.
+    /// Otherwise this replica does three things:
+    /// * It records any conflict with its uncommitted entries.
+    /// * It adopts the leader's marks, even for terms of which it has no entries yet.
+    /// * It adopts the leader's terms for the entries that were compacted locally.
     fn compare_with_leader(
         &mut self,
         leader: ReplicaNumber,
@@ -288,8 +295,8 @@ impl Replica {
         }
     }
 
-    /// Keeps a copy of the known *promises* of `member` (the term that it has reached and the entries that it has
-    /// acknowledged), at the moment when its restart is noticed. `on_started` compares this copy with the state that
+    /// Called when a restart of `member` is noticed. Keeps a copy of the member's known *promises*: the term that it
+    /// has reached and the entries that it has acknowledged. `on_started` later compares this copy with the state that
     /// the member found on its disk.
     pub(crate) fn note_promises_before_restart(&mut self, member: ReplicaNumber) {
         let promises = self.memory.promises_of_member(member);
@@ -335,7 +342,7 @@ impl Replica {
     }
 
     /// Marks this replica as split if the entries from index `from` on may have been committed with the help of a
-    /// member that has since lost them. Returns whether that is the case.
+    /// member that has since lost them. Returns `true` in that case.
     fn split_if_in_doubt(&mut self, from: Index, effects: &mut Vec<Effect>) -> bool {
         let doubt = self
             .lineage_state_mut()
@@ -347,19 +354,22 @@ impl Replica {
         doubt.is_some()
     }
 
-    /// Returns whether this replica started recently and has not heard from all voters yet. A missing voter might still
-    /// reveal that seemingly uncommitted local entries may be committed.
+    /// Returns whether this replica started recently and has not heard from all voters yet. A missing voter could still
+    /// report a loss, which would mean that the uncommitted local entries may in fact be committed.
     fn awaits_voters(&self) -> bool {
         let wait_ticks = VOTERS_WAIT_ELECTIONS * self.options.election_ticks_max.number();
         self.age_ticks < wait_ticks && !self.has_heard_all_voters()
     }
 
+    /// Records that the entries from index `from` on are being deleted. A late report to `on_started` can then be
+    /// recorded as a possible loss.
     fn note_deletion(&mut self, from: Index) {
         let term = self.hard_state.term;
         let state = self.lineage_state_mut();
         (state.last_deletion, state.conflict) = (Some((term, from)), None);
     }
 
+    /// Applies `change` to the possible losses, and saves the memory if they changed.
     fn update_losses(
         &mut self,
         effects: &mut Vec<Effect>,

@@ -7,11 +7,12 @@
 //!   change_members ──> joint entry ──committed by old and new voters──> final entry ──committed──> done
 //! ```
 //!
-//! A leader that is not a voter in the final configuration steps down once that is committed.
+//! If the final configuration does not have the leader as a voter, the leader steps down once that configuration is
+//! committed.
 //!
-//! A change that affects only learners needs no joint entry, because learners do not vote. A new voter must first be a
-//! learner, and must have the entry that added it. Without that entry it would not vote, and the group could be left
-//! without a quorum.
+//! A change that affects only learners needs no joint entry, because learners do not vote. A new voter must first join
+//! as a learner, and receive the configuration entry that added it. Until it has that entry it would not vote, so
+//! promoting it earlier could leave the group without a quorum.
 //!
 //! Invariants:
 //! * A configuration is in force as soon as its entry is appended. If that entry is deleted, the previous configuration
@@ -42,11 +43,12 @@ pub struct TargetMembers {
     pub voters: Vec<Member>,
     /// The learners after the change. A learner receives entries but does not vote.
     pub learners: Vec<Member>,
-    /// The purpose of each learner that has an explicit one, such as becoming a voter, or staying passive (a non-voter
-    /// that the group never waits for).
+    /// The intents of the learners that have one. An intent says whether the learner is meant to become a voter or to
+    /// stay a non-voter.
     pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
-    /// The revision (not a time) of the decision that this change carries out. The cluster's metadata group decides
-    /// which members a group should have, and numbers its decisions. The revision is stored in the new configuration.
+    /// The revision of the placement decision that this change carries out. It is stored in the new configuration.
+    ///
+    /// The cluster's metadata group decides which members each group should have, and gives each decision a revision.
     pub wanted_at: Revision,
 }
 
@@ -201,9 +203,8 @@ impl Replica {
         Ok(proposed)
     }
 
-    /// Sends a new probe (a trial append) to each learner that has not yet confirmed a heartbeat round of this leader,
-    /// without waiting for the retry interval. Earlier probes may have arrived before the learner's node had created
-    /// the replica.
+    /// Immediately probes each learner that has not responded to this leader yet. A probe is an append that tests where
+    /// the logs match. Earlier probes may have been lost because the learner's node had not created the replica yet.
     pub fn probe_new_learners(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -260,6 +261,7 @@ impl Replica {
         next.check().map(|()| next).map_err(ChangeError::Invalid)
     }
 
+    /// Appends `configuration` to the leader's log, and puts it in force.
     pub(crate) fn append_configuration(
         &mut self,
         configuration: Configuration,
@@ -333,7 +335,7 @@ impl Replica {
 
     /// Discards all committed configurations except the newest, because no truncation can bring them back.
     pub(crate) fn forget_old_configurations(&mut self) {
-        // Fast path: `all_vote` implies that there is only one configuration.
+        // Fast path: the cached flag `all_vote` is set only if there is a single configuration (see `voter_flags`).
         if self.all_vote {
             return;
         }
@@ -356,8 +358,8 @@ impl Replica {
     /// Recomputes the cached flags `alone` and `all_vote`. Must be called whenever `configurations` changes.
     pub(crate) fn update_voter_flags(&mut self) {
         (self.alone, self.all_vote) = self.voter_flags();
-        // A sole voter skips the startup check (`memory.recall`), in which a replica waits for the other members to
-        // confirm that its disk was not rolled back.
+        // After startup, a replica normally waits for the other members to confirm that its disk was not rolled back. A
+        // sole voter skips this check.
         if let Some(recall) = &mut self.memory.recall {
             recall.is_startup_check &= !self.alone;
         }
@@ -382,8 +384,8 @@ impl Replica {
     /// Returns whether this replica is a voter in the configuration in force, or in an earlier one that a truncation
     /// could bring back.
     ///
-    /// A voter that is being removed may still campaign: until the entry that removes it is committed, it may be the
-    /// only replica whose log can win an election. Its own vote does not count in that election (thesis 4.2.2).
+    /// Such a replica may campaign even while it is being removed. Until its removal is committed, it may be the only
+    /// replica whose log is recent enough to win an election. It does not count its own vote then (thesis 4.2.2).
     pub(crate) fn may_be_voter(&self) -> bool {
         self.configurations
             .iter()

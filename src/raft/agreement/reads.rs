@@ -5,16 +5,13 @@
 //! quorum has responded, the noted index is the *read index*, at which the read may be served. A follower asks the
 //! leader for the read index.
 //!
-//! ```text
-//!   reads a b c arrive ──> round r starts, index = commit ──> quorum responds to r or later ──> a b c are ready
-//!                            reads d e arrive, and wait ──────────────────────────────────────> next round starts
-//! ```
+//! Reads that arrive during a round wait until it ends, and then share the next round.
 //!
 //! Invariants:
-//! * The round that confirms a read starts after the read arrived. All waiting reads share the next round.
+//! * The round that confirms a read starts after the read arrived.
 //! * No round for reads starts before the leader has committed an entry of its own term.
-//! * Only responses from the current term confirm a round. A leader never reuses a round number within its term, and a
-//!   `Replica` value never reuses the number of a request that it forwarded to a leader.
+//! * Only responses from the current term confirm a round. A leader never reuses a round number within its term.
+//! * A follower numbers the reads that it forwards to the leader, and reuses no number until it restarts.
 
 use crate::interface::effects::{Effect, ReadId, ReadRefusal};
 use crate::interface::message::{Message, ReadIndex, ReadIndexResponse, Round};
@@ -66,6 +63,8 @@ impl Replica {
         }
     }
 
+    /// Handles a follower's request for a read index. The leader queues it for the next round. The request is refused
+    /// if this replica is not the leader of the request's term, or if the queue is full.
     pub(crate) fn on_read_index(
         &mut self,
         from: ReplicaNumber,
@@ -88,6 +87,7 @@ impl Replica {
         }
     }
 
+    /// Completes or refuses a read that this follower forwarded, according to the leader's response.
     pub(crate) fn on_read_index_response(
         &mut self,
         from: ReplicaNumber,
@@ -227,6 +227,7 @@ impl Replica {
         }
     }
 
+    /// Responds to a follower's request for a read index. An `index` of `None` refuses the request.
     fn answer_read(
         &mut self,
         to: ReplicaNumber,

@@ -3,38 +3,42 @@
 //! A replica can lose *promises*: its term, its vote, or entries that it acknowledged. For example, an older copy of
 //! its disk is restored, or the end of its log is missing after a crash. The replica cannot notice that by itself, and
 //! its vote could elect a leader that lacks committed entries. So each replica keeps a durable record of the other
-//! members' promises, called its *memory*:
+//! members' promises, called its *memory*. A `Recollection` message tells a member what the sender's memory says about
+//! it.
 //!
-//! ```text
-//!   remembered about a member                   the member has forgotten promises if
-//!   ──────────────────────────────────────────  ──────────────────────────────────────────────────────────
-//!   last committed entry that it acknowledged   its log has no entry with that index and term
-//!   last entry that it acknowledged, and the    it is still in that term, but its log ends before that
-//!     term of the leader that received this       entry (only a later leader could have truncated the log)
-//!   greatest term in which it made a promise    its current term is lower
-//! ```
+//! A member has provably lost promises in each of these cases (the names are fields of `MemberPromises`):
 //!
-//! A log that has become shorter is not proof in itself, because a later leader may have truncated it. A granted
-//! pre-vote proves nothing either, because it is not written to disk.
+//! * `committed`: It acknowledged a committed entry, and its log has no entry with that index and term.
+//! * `matched`: It acknowledged an entry in its current term, and its log ends before that entry.
+//! * `answered`: It was seen in a term that is higher than its current term.
 //!
-//! * **Remembering.** A leader already tracks its followers' acknowledgements in [`Progress`]. It copies them into its
-//!   memory when it steps down, when a follower reconnects, and when it saves the memory. It also reports its own
-//!   progress to the followers. A changed memory is saved together with the commit index, normally at most once every
-//!   `memory_write_ticks`. The save is triggered by a *round* (a heartbeat, or an append that replaces one), so an idle
-//!   group that has stopped its heartbeats writes nothing.
-//! * **Asking.** After startup, a replica asks the other members what they remember about it. This is the *recall*. The
-//!   replica sends no acknowledgements until all have responded, or until half of the *silent start* has passed (the
-//!   first election timeout after startup, in which it does not vote). A leader can wait that long. During this wait,
-//!   the responses can only describe earlier runs of the process, so they are compared with the state that was found on
-//!   disk. Later responses are compared with the current state. An older disk may have an older configuration, or none,
-//!   so the replica also asks each leader that its configuration does not name.
-//! * **Reminding.** A virtual machine that is reverted to a snapshot, including its RAM, does not go through startup,
-//!   so it asks no member. It does lose its connections, however. Each new connection therefore begins with both sides
-//!   sending what they remember about each other.
+//! A shorter log alone is no proof, because the leader of a later term may have truncated it. A granted pre-vote is no
+//! promise, because it is not written to disk.
+//!
+//! **Remembering.** A leader tracks its followers' acknowledgements in [`Progress`]. It copies them into its memory
+//! when it steps down, when a follower reconnects, and when it saves the memory. The leader also tells the followers
+//! how much of the log its own disk has.
+//!
+//! A changed memory is saved together with the commit index, normally at most once every `memory_write_ticks`. The
+//! periodic save is triggered by a *round* (a heartbeat, or an append that replaces one). An idle group that has
+//! stopped its heartbeats therefore writes nothing.
+//!
+//! **Asking.** After startup, a replica asks the other members what they remember about it. This query is the *recall*.
+//! A restored disk may have an outdated configuration or none, so the replica also asks any leader that its
+//! configuration does not name.
+//!
+//! For the first election timeout after startup, the replica does not vote. This period is the *silent start*. The
+//! replica also withholds its acknowledgements until the recall is complete, but at most for the first half of the
+//! silent start. While it withholds them, the responses describe only its promises from before the restart, and are
+//! compared with the state that it found on disk. Later responses are compared with its current state.
+//!
+//! **Reminding.** A virtual machine can be reverted to a snapshot that includes its RAM. The replica then does not
+//! restart, and makes no recall. It does lose its connections, however. Each new connection therefore begins with both
+//! sides sending a `Recollection` unasked.
 //!
 //! All of this is disabled until `enable_rollback_checks` declares that all members understand these messages. A
 //! replica that receives proof of a loss becomes *fenced*: it counts towards no quorum until a leader readmits it (see
-//! `fence`).
+//! `fence`). A replica in good standing is *intact*.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -49,8 +53,8 @@ use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
     /// Records that this process created the replica. The replica then acknowledges entries without waiting for the
-    /// responses to its recall. The other members normally have nothing to remember about a new replica, unless an
-    /// older copy of the disk was restored.
+    /// responses to its recall, because the other members normally remember nothing about a new replica. The recall
+    /// still runs: the replica may only seem new because an older copy of the disk was restored.
     pub fn note_created(&mut self) {
         self.memory.is_newly_created = true;
     }
@@ -73,8 +77,8 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Contacts `member` after a connection to it was established. A leader sends its lineage (the terms of its log). A
-    /// replica that still needs to know what `member` remembers about it asks again.
+    /// Sends the messages that `member` may have missed while it was disconnected. A leader sends the list of its log's
+    /// terms (see `lineage`). A replica repeats its recall request if `member` has not responded to it.
     pub fn on_connected(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
         self.send_own_lineage(member, effects);
         let recall = self.memory.recall.as_ref();
@@ -87,8 +91,8 @@ impl Replica {
     /// Extends the silent start (the period after startup in which this replica does not vote) to at least one minimum
     /// election timeout from now. Does nothing if the period is over.
     ///
-    /// Call this as long as other replicas on the same disk have not contacted their groups. One of them may still
-    /// discover that the disk was rolled back.
+    /// Call this repeatedly until the other replicas on the same disk have contacted their groups. One of those
+    /// replicas may still discover that the disk was rolled back.
     pub fn extend_silent_start(&mut self) {
         if self.is_in_silent_start() {
             let until_ticks = self.age_ticks + self.options.election_ticks_min.number();
@@ -129,17 +133,18 @@ impl Replica {
         self.try_finish_recall();
     }
 
-    /// Asks `leader` what it remembers about this replica, unless the configuration names it as a member that the
-    /// recall asks anyway. Called when this replica starts to follow `leader`.
+    /// Sends a recall request to `leader`, unless `members_to_ask` already includes it. Called when this replica starts
+    /// to follow `leader`.
     ///
-    /// The leader may have joined after the disk was copied, and be the only member that knows of the lost promises.
+    /// If the disk was restored from a copy, the leader may have joined the group after that copy was made. It may be
+    /// the only member that knows of the lost promises.
     pub(crate) fn ask_unknown_leader(&mut self, leader: ReplicaNumber, effects: &mut Vec<Effect>) {
         if !self.memory.detects_rollbacks || self.members_to_ask().any(|it| it == leader) {
             return;
         }
         if self.memory.recall.is_none() {
             self.begin_recall();
-            // The state that was found on disk is no longer known, so the responses are compared with the current one.
+            // This recall did not begin at startup, so its responses are compared with the current state.
             if let Some(recall) = &mut self.memory.recall {
                 recall.is_startup_check = false;
             }
@@ -169,7 +174,8 @@ impl Replica {
     /// Repeats the unanswered recall requests if the retry interval has passed. Called after each message that `step`
     /// handles during a recall.
     pub(crate) fn retry_recall(&mut self, effects: &mut Vec<Effect>) {
-        // The last response may no longer be needed, because its member was removed or has stopped leading.
+        // The recall may be complete without another response, if the last pending replica was removed or has stopped
+        // leading.
         self.try_finish_recall();
         let is_urgent = self.is_in_silent_start() || self.hard_state.standing == Standing::Fenced;
         let pause_ticks = match is_urgent {
@@ -215,8 +221,9 @@ impl Replica {
         pending
     }
 
-    /// Returns whether every other voter has responded to the recall, and has thereby reported its term. This covers
-    /// each configuration that a truncation could put in force. Returns `true` if no recall is in progress.
+    /// Returns whether every other voter has responded to the recall, and has thereby reported its term. The voters of
+    /// earlier configurations count too, if a truncation could bring those back. Returns `true` if no recall is in
+    /// progress.
     pub(crate) fn has_heard_all_voters(&self) -> bool {
         let Some(recall) = &self.memory.recall else {
             return true;
@@ -254,6 +261,8 @@ impl Replica {
         })
     }
 
+    /// Handles a member's report of what it remembers about this replica, which either answers a recall or is an
+    /// unasked reminder. The replica becomes fenced if the report proves a loss.
     pub(crate) fn on_recollection(
         &mut self,
         from: ReplicaNumber,
@@ -280,7 +289,7 @@ impl Replica {
     }
 
     /// Returns whether `promises`, which another member remembers about this replica, prove that this replica has
-    /// forgotten something. The table in the file header lists the rules.
+    /// forgotten something. The file header lists the rules.
     fn has_forgotten(&self, promises: &MemberPromises) -> bool {
         let (term, last) = match &self.memory.recall {
             Some(recall) if self.withholds_promises() => (recall.term, recall.last),
@@ -295,10 +304,10 @@ impl Replica {
             true => self.matches_compacted_entry(it),
             false => it.index <= last && self.log.term_at(it.index) == Some(it.term),
         };
-        // Special case: this process was the leader of a term, and the member remembers a commit of that term beyond
-        // the local commit index. Only this process can have reported that commit, so the process was rolled back.
-        // Checking the log would not be enough, because the process may since have appended another entry with the same
-        // index and term.
+        // Special case: this process led a term, and the member remembers a commit in that term beyond the local commit
+        // index. Only this process can have announced that commit, so it must have been rolled back. The log check
+        // below could miss this, because the process may since have appended another entry with the same index and
+        // term.
         let has_lost_commit = self.memory.own_term_start.is_some_and(|it| {
             [answered, committed.term] == [it.term; 2] && committed.index > self.commit_index
         });
@@ -308,8 +317,8 @@ impl Replica {
             || (matched.term == term && matched.index > last)
     }
 
-    /// Returns whether `entry` matches the local log at an index that was compacted away. It is assumed to match unless
-    /// a different term is on record for that index.
+    /// Returns whether `entry` matches the local log at an index that was compacted away. The entry is assumed to match
+    /// unless the memory has a different term for that index.
     pub(crate) fn matches_compacted_entry(&self, entry: Position) -> bool {
         let known = self.memory.past_term_at(entry.index);
         known.is_none_or(|term| term == entry.term)
@@ -318,9 +327,9 @@ impl Replica {
     /// Returns the promises to report to `member` in a `Recollection` message.
     fn promises_to_report(&self, member: ReplicaNumber) -> MemberPromises {
         if self.was_removed(member) {
-            // Report the latest committed entry as if the removed member had acknowledged it, so that the member fences
-            // itself if it lacks the entry. Otherwise it could form a quorum with other members that also missed its
-            // removal.
+            // A removed member that missed its removal could form a quorum with others that missed it too. To prevent
+            // that, claim that it acknowledged the latest committed entry. It then fences itself if it lacks that
+            // entry.
             return MemberPromises {
                 committed: self.committed_and_durable(),
                 ..MemberPromises::default()
@@ -345,7 +354,7 @@ impl Replica {
     }
 
     /// Returns what `member` has promised to this leader in the current term. Returns `None` if this replica is not the
-    /// leader, or if the member has confirmed nothing. Also returns `None` for a passive member, because no quorum
+    /// leader, or if the member has confirmed nothing. Also returns `None` for a passive non-voter, because no quorum
     /// depends on it.
     fn promises_in_term(&self, member: ReplicaNumber) -> Option<MemberPromises> {
         let RoleState::Leader(leader) = &self.role else {
@@ -395,9 +404,8 @@ impl Replica {
         self.memory.replace(member, promised.unwrap_or_default());
     }
 
-    /// Makes the next heartbeat round save the commit index and the remembered promises if they have changed, without
-    /// waiting for `memory_write_ticks`. Call this when an entry that was just committed must be known as committed
-    /// after a restart.
+    /// Lets the next round save the memory and the commit index, if they have changed, without waiting for
+    /// `memory_write_ticks`. Call this after committing an entry whose commit must not be forgotten in a restart.
     pub fn write_memory_soon(&mut self) {
         self.memory.since_write_ticks = u32::MAX;
     }
@@ -408,8 +416,8 @@ impl Replica {
         self.memory.is_changed = true;
     }
 
-    /// Saves the memory if it has changed and `memory_write_ticks` have passed since the last periodic save. A leader
-    /// then also reports its own progress to the other members. Called in every round.
+    /// Saves the memory if it has changed and `memory_write_ticks` have passed since the last periodic save. After
+    /// saving, a leader also calls `broadcast_leader_progress`.
     pub(crate) fn write_memory_if_due(&mut self, effects: &mut Vec<Effect>) {
         let is_due = self.memory.since_write_ticks >= self.options.memory_write_ticks.number();
         if !self.memory.detects_rollbacks || !is_due || !self.has_unsaved_memory() {
@@ -460,10 +468,11 @@ impl Replica {
     }
 
     /// Sends the leader's last committed and durable entry to the other members. A leader sends no acknowledgements, so
-    /// they would otherwise not know what its disk contained.
+    /// the members would otherwise have nothing to remember about its log.
     ///
-    /// With lineages enabled (see `lineage`), a member that has not responded to the recall is skipped, and gets the
-    /// message after it responds. Until then, its memory must describe only earlier runs of this process.
+    /// If the checks in `lineage` are enabled, members that have not responded to the recall are skipped. Their
+    /// responses must describe only promises from before this replica's restart. They get the message once they
+    /// respond.
     fn broadcast_leader_progress(&mut self, effects: &mut Vec<Effect>) {
         let waiting = match self.compares_lineages() {
             true => self.recall_pending_members(),
@@ -484,6 +493,7 @@ impl Replica {
         self.send(member, Message::LeaderProgress(progress), effects);
     }
 
+    /// Remembers the term and the committed entry that the leader `from` reports, as promises of that leader.
     pub(crate) fn on_leader_progress(&mut self, from: ReplicaNumber, progress: LeaderProgress) {
         if self.memory.detects_rollbacks {
             let seen = MemberPromises {

@@ -2,18 +2,14 @@
 //!
 //! A replica needs a snapshot when it cannot catch up from the log, for example because the leader has compacted the
 //! entries that it lacks. A snapshot holds the group's state at one log position. The effect of installing it depends
-//! on whether the local log has the entry at that position:
+//! on whether the local log has the entry at that position. For a snapshot at index 90:
 //!
-//! ```text
-//!   local log, for a snapshot at index 90              result
-//!   1 .. 40                                            the log is replaced, and continues after 90
-//!   1 .. 40, then 41 .. 95 from a deposed leader       the log is replaced, and continues after 90
-//!   1 .. 95, matching at 90                            91 .. 95 stay; only the state machine needs the snapshot
-//! ```
+//! * If the log ends before 90, or has a conflicting entry there, the whole log is discarded. It continues at 91.
+//! * If the log has the matching entry at 90, the entries from 91 on stay. Only the state machine needs the snapshot.
 //!
-//! The caller checks that a leader has committed the snapshot. It then writes the snapshot as one record, under the
-//! write id that [`Replica::install`] returns. Until that record is durable, a restart finds the old log, so no entry
-//! after the snapshot is acknowledged before then.
+//! The caller must check that the snapshot holds committed state. It then calls [`Replica::install`], and writes the
+//! snapshot to disk as one record, under the returned write id. A restart finds the old log until that record is
+//! durable. If the log was discarded, the replica therefore acknowledges no new entries before then.
 
 use crate::interface::configuration::Configuration;
 use crate::interface::effects::{Effect, WriteId};
@@ -37,11 +33,11 @@ pub enum RefillMode {
 }
 
 impl Replica {
-    /// Declares that the group's log begins after an initial snapshot, such as a restored backup. That snapshot counts
-    /// as committed.
+    /// Declares that the group's log begins after a *first snapshot* from outside the group, such as a restored backup.
+    /// That snapshot counts as committed.
     ///
-    /// Until this replica has a snapshot, it does not campaign, because as leader it would start a different log. It
-    /// may still vote.
+    /// Until this replica has installed a snapshot, it may vote but does not campaign. As leader, it would start a log
+    /// that lacks the snapshot's state.
     pub fn begin_with_snapshot(&mut self) {
         self.begins_with_snapshot = true;
     }
@@ -53,8 +49,8 @@ impl Replica {
         self.begins_with_snapshot && self.log.last_index() == Index::ZERO
     }
 
-    /// Prepares for installing the group's initial snapshot, whose position is `at`, by adopting the snapshot's term.
-    /// That snapshot comes from outside the group, so no leader has announced the term.
+    /// Adopts the term of the group's first snapshot, whose position is `at`, so that the snapshot can be installed.
+    /// The snapshot comes from outside the group, so no leader has announced its term.
     pub fn expect_first_snapshot(&mut self, at: Position, effects: &mut Vec<Effect>) {
         self.learn_term(at.term, effects);
         self.finish_input(effects);
@@ -83,9 +79,9 @@ impl Replica {
 
     /// Handles the leader's offer of a snapshot at position `at`.
     ///
-    /// The follower may already have the entry at `at`, or have compacted beyond it. Its log then matches the leader's
-    /// up to `at`, which its heartbeat responses report from now on. Without this report, a leader that missed an
-    /// acknowledgement would offer the snapshot forever.
+    /// If this follower already has the entry at `at`, or has compacted beyond it, it needs no snapshot. It records
+    /// that its log matches the leader's up to `at`, and reports that in its heartbeat responses. Otherwise a leader
+    /// that missed an acknowledgement would offer the snapshot forever.
     ///
     /// A split replica (one whose log has diverged from another member's) ignores the offer.
     pub fn on_snapshot_offered(&mut self, at: Position) {

@@ -14,20 +14,22 @@
 //!
 //! A *round* is a sequence number that the leader puts in its requests and the members echo, so that the leader knows
 //! how recent a response is. A *probe* is a single append that searches for the point where a member's log matches the
-//! leader's.
+//! leader's. A *passive* member is a non-voter that the group never waits for.
 //!
-//! Invariants:
-//! * A quorum commits only entries of the leader's own term. Earlier entries are committed together with them (thesis
-//!   3.6.2).
-//! * As an exception, an earlier entry is also committed once all members have it, because then every future leader has
-//!   it too. Passive members (non-voters that the group never waits for) are not counted. The exception matters if the
-//!   followers have no space for an entry of the new term: they would otherwise never learn which entries are committed
-//!   and can be compacted. The exception ends with the group's first membership change, because a former member might
-//!   still win an election.
+//! Commit rules:
+//! * An entry of the leader's own term is committed once a quorum has it. Earlier entries are committed together with
+//!   it (thesis 3.6.2).
+//! * An entry of an earlier term is also committed once all non-passive members have it, because then every future
+//!   leader has it too. This rule applies only until the group's first membership change, because afterwards a former
+//!   member might still win an election.
 //! * The leader's disk counts like that of any other voter. So a quorum of followers can commit an entry before it is
-//!   durable on the leader, and a leader that is no longer a voter does not count.
-//! * The entries up to `stable_index` have reached the disks of all members except the passive ones and those added
-//!   later. `stable_index` never decreases.
+//!   durable on the leader. A leader that is no longer a voter does not count towards the quorum.
+//!
+//! The second rule helps when the followers have no space for an entry of the new term. Without it, they would never
+//! learn which entries are committed and can be compacted.
+//!
+//! The *stable index* is the index up to which all non-passive members have the log on disk. It never decreases, so a
+//! member that joins later may lack entries below it.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{EntryKind, Position};
@@ -71,10 +73,9 @@ impl Replica {
     ///
     /// That is allowed if no read is waiting for heartbeats to be sent, and one of these holds for each member:
     /// * Nothing more may be sent to the member now, for example because its window is full.
-    /// * The member has an unanswered append, and the leader is still writing the same entries to its own disk.
+    /// * The member has an unanswered append, and some entries that it was sent are not yet durable on the leader.
     ///
-    /// The member's response or the leader's completed write ends the wait, so no timer is needed. In the second case,
-    /// the faster of the two ends it.
+    /// The caller needs no timer: a response from the member or the completion of the leader's write ends the wait.
     #[must_use]
     pub fn may_defer_flush(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else {
@@ -238,8 +239,8 @@ impl Replica {
         }
     }
 
-    /// Advances the commit and stable indexes, confirms waiting reads, and continues a membership change. Called on the
-    /// leader after each valid append response and each durable local write.
+    /// Advances the commit index and the stable index, confirms waiting reads, and continues a membership change.
+    /// Called on the leader after each valid append response and each durable local write.
     pub(crate) fn on_progress(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &self.role else {
             return;
@@ -346,7 +347,7 @@ struct EntryRange {
     /// The entry just before the first entry of the request.
     previous: Position,
     last: Index,
-    /// Whether the caller may send fewer entries than `last` says.
+    /// Whether the code that sends the request may end it before `last`.
     may_shorten: bool,
 }
 
@@ -395,8 +396,8 @@ fn claim_next_range(log: &Log, options: &Options, progress: &mut Progress) -> Op
             may_shorten: false,
         });
     }
-    // The sizes of these older entries are no longer in memory. Send one request at a time, and let the response show
-    // how many entries it carried.
+    // The log no longer has the sizes of these older entries in memory, so the leader cannot tell how many fit in a
+    // request. Send one request at a time. Its response shows how many entries it carried.
     if !progress.is_idle() {
         return None;
     }
@@ -415,9 +416,10 @@ fn claim_next_range(log: &Log, options: &Options, progress: &mut Progress) -> Op
 
 /// Returns the highest index up to which a member's log may match the leader's, given the hint in the member's refusal.
 ///
-/// If the hint lies below the log's floor (the last entry that was compacted away), the leader cannot check it and
-/// returns the hint's index. If the member conflicts with the floor itself, the result lies below the floor, so the
-/// member needs a snapshot.
+/// Two cases involve the *floor*, the last entry that the leader has compacted away:
+/// * If the hint is below the floor, the leader cannot check it. The result is the hint's index.
+/// * If the member's log conflicts with the floor entry, the result is below the floor, and the member needs a
+///   snapshot.
 fn possible_match_index(log: &Log, hint: Position) -> Index {
     let highest = log.last_possible_match(hint);
     let possible_match = if hint.index < log.floor().index {

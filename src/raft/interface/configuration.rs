@@ -7,21 +7,23 @@
 //! Version 1 of the encoding has this layout:
 //!
 //! ```text
-//!   byte  0        1        2          3         4
-//!         version  voters   outgoing   learners  members of the three lists, one after another:
-//!                  (count)  (count)    (count)   number u16 · node u16, little endian
+//!   byte 0       the version
+//!   bytes 1-3    the lengths of `voters`, `outgoing_voters` and `learners`, one byte each
+//!   from byte 4  the members of these lists in that order, each as replica number and node id (u16, little endian)
 //! ```
 //!
-//! Version 2 appends the group's history (the list of its forced recoveries) and the [`Plan`] (the state of membership
-//! changes that span several configurations). Version 2 is written only if version 1 cannot represent the
-//! configuration.
+//! Version 2 is written only if version 1 cannot represent the configuration. It allows more members, and appends two
+//! fields:
+//! * The history lists the group's forced recoveries, in which an operator let the group continue without its quorum.
+//! * The [`Plan`] holds what later membership changes need to know, such as the greatest replica number ever used and
+//!   each learner's *intent*. An intent says whether the learner is meant to become a voter or to stay a non-voter.
 //!
 //! Invariants of a configuration that was decoded or checked:
 //! * Each list is sorted by replica number and has no duplicates. A number refers to the same node in all lists.
 //! * There is at least one voter. Each set of voters has at most [`VOTERS_MAX`] members, and the group has at most
 //!   [`MEMBERS_MAX`].
 //! * No learner is in `voters`. A learner may be in `outgoing_voters`, if it is a voter that is being demoted.
-//! * Only learners have an *intent*, which says whether the learner is meant to become a voter or to stay a non-voter.
+//! * Only learners have an intent.
 
 use crate::interface::plan::{LearnerIntent, NO_PLAN, Plan};
 use alloc::boxed::Box;
@@ -71,8 +73,8 @@ pub struct Configuration {
     /// The group's forced recoveries up to this configuration. In a forced recovery, an operator lets the group
     /// continue without its quorum.
     pub history: History,
-    /// The state of membership changes that span several configurations. It is boxed, because most groups never change
-    /// and have none. Set it with [`Configuration::with_plan`].
+    /// What later membership changes need to know, such as which learners are meant to become voters. It is boxed,
+    /// because most groups never change and have no plan. Set it with [`Configuration::with_plan`].
     pub plan: Option<Box<Plan>>,
 }
 
@@ -166,8 +168,7 @@ impl Configuration {
             .map(|member| member.node)
     }
 
-    /// Returns the plan (the state of membership changes that span several configurations). A configuration without a
-    /// plan returns an empty one.
+    /// Returns the plan, or an empty plan if the configuration has none.
     #[must_use]
     pub fn plan(&self) -> &Plan {
         self.plan.as_deref().unwrap_or(&NO_PLAN)
@@ -175,8 +176,8 @@ impl Configuration {
 
     /// Returns this configuration with the given plan.
     ///
-    /// The plan's `greatest_number` is reset to 0 if a member of `voters` or `learners` has at least that number,
-    /// because the field is then redundant.
+    /// The plan's `greatest_number` is needed only if it exceeds the numbers of all members in `voters` and `learners`.
+    /// Otherwise it is reset to 0.
     #[must_use]
     pub fn with_plan(self, mut plan: Plan) -> Self {
         let mut remaining = self.voters.iter().chain(&self.learners);
@@ -194,7 +195,8 @@ impl Configuration {
         numbers.fold(self.plan().greatest_number, Ord::max)
     }
 
-    /// Returns the intent (the purpose) of a learner, if the plan has one for this replica.
+    /// Returns whether the learner is meant to become a voter or to stay a non-voter, or `None` if the plan has no
+    /// intent for this replica.
     #[must_use]
     pub fn intent_of(&self, number: ReplicaNumber) -> Option<LearnerIntent> {
         let mut intents = self.plan().intents.iter();
@@ -209,8 +211,8 @@ impl Configuration {
         intent.is_some_and(|intent| intent != LearnerIntent::Vote) && !self.is_voter(number)
     }
 
-    /// Returns whether version 1 of the encoding can represent this configuration. Older releases of Margay, from
-    /// before `Rules::MEMBERS`, can read only that encoding.
+    /// Returns whether version 1 of the encoding can represent this configuration. Older releases of Margay can read
+    /// only that version.
     #[must_use]
     pub fn fits_version_1(&self) -> bool {
         self.history.is_first()

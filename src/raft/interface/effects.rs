@@ -1,11 +1,11 @@
 //! Defines the effects: the writes, sends and notifications that a replica asks its caller to carry out.
 //!
 //! The Raft core does no I/O itself. The caller executes the effects in the order in which they were emitted, and
-//! appends all writes to one log in that order. So when a write is durable, all earlier writes are durable too, and the
-//! caller reports only the latest durable [`WriteId`], by calling `Replica::on_written`.
+//! appends all writes to one write-ahead log. When a write is durable, all earlier writes are therefore durable too.
+//! The caller reports only the latest durable [`WriteId`], by calling `Replica::on_written`.
 //!
-//! The caller can send each message immediately. If a message depends on a write that is not durable yet, the replica
-//! holds the message back itself.
+//! The caller never has to delay a message. If a message depends on a write, the replica emits the message only after
+//! that write is durable.
 
 use crate::interface::entry::{EntryKind, HardState, Position, Standing};
 use crate::interface::lineage::LineageMessage;
@@ -39,7 +39,7 @@ pub enum Role {
 /// The reason why a linearizable read got no read index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadRefusal {
-    /// No leader is known, or the replica serves no reads because it has lost data or its log has diverged.
+    /// No leader is known, or the replica is excluded from quorums and therefore serves no reads.
     NoLeader,
     /// The leader stepped down, or did not confirm the read. This reason is also used if too many reads are waiting.
     LeadershipLost,
@@ -48,18 +48,18 @@ pub enum ReadRefusal {
 /// An action that a replica asks its caller to carry out, or a change of which it notifies the caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Append the hard state to the log.
+    /// Store the hard state, which includes the term and the vote.
     SaveHardState {
         /// The id of the write.
         write: WriteId,
         /// The hard state to write.
         hard_state: HardState,
     },
-    /// Store the replica's *memory*, replacing the previous version. The memory mainly records the terms and entries
-    /// that the other members have acknowledged, so that a rollback of their disks can be detected.
+    /// Store the replica's *memory*: its record of the terms and entries that the other members have acknowledged. The
+    /// record can later prove that a member's disk was rolled back. It replaces the previously stored version.
     ///
-    /// Nothing waits for this write, and the caller may drop it if the disk is full. An outdated memory detects fewer
-    /// rollbacks, but reports no false ones.
+    /// Nothing waits for this write, and the caller may drop it if the disk is full. With an outdated record, a
+    /// rollback may go unnoticed, but none is reported by mistake.
     SaveMemory {
         /// The encoded memory. After a restart, pass these bytes back as `RecoveredState::memory`.
         memory: Vec<u8>,
@@ -71,8 +71,8 @@ pub enum Effect {
         /// The first deleted entry.
         from: Index,
     },
-    /// Store the entries from `first` to `last` of the append request that is being handled. The log already has the
-    /// request's earlier entries.
+    /// Store the entries from `first` to `last`, taking them from the append request that the caller has just passed
+    /// in. The log already has the request's entries before `first`.
     Store {
         /// The id of the write.
         write: WriteId,
@@ -99,16 +99,16 @@ pub enum Effect {
         /// The message.
         message: Message,
     },
-    /// Send an append request. The caller adds the records of the entries in the request's range. The request may be
-    /// sent before these entries are durable on the leader (thesis 10.2.1).
+    /// Send an append request. The caller attaches the entries in the request's range. The request may be sent before
+    /// these entries are durable on the leader (thesis 10.2.1).
     SendAppend {
         /// The receiver.
         to: ReplicaNumber,
         /// The append request, without the entries themselves.
         append: AppendEntries,
     },
-    /// Send a message with which replicas compare the terms of their logs. Messages that are sent later must not
-    /// overtake it.
+    /// Send a message with which replicas compare their *lineages* (the sequences of terms in their logs). Messages
+    /// that are sent later must not overtake this one.
     SendLineage {
         /// The receiver.
         to: ReplicaNumber,
@@ -129,8 +129,8 @@ pub enum Effect {
         /// The leader, if it is known.
         leader: Option<ReplicaNumber>,
     },
-    /// The replica has stopped counting towards quorums, for example because it has lost data, or it counts again. See
-    /// [`crate::Replica::standing`].
+    /// The replica's *standing*, which decides whether it counts towards quorums, has changed. For example, a replica
+    /// that has lost data stops counting. See [`crate::Replica::standing`].
     StandingChanged {
         /// The new standing.
         standing: Standing,

@@ -5,31 +5,31 @@
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Term};
 
-/// The kind of an entry. Raft and storage use the same numbers, which are stored in the header of each record.
+/// The kind of a log entry. The discriminant is stored in the header of the entry's record on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum EntryKind {
     /// The first entry of a term. Committing it also commits the entries of earlier terms (thesis 3.6.2).
     NoOp = 1,
-    /// The members of the group from this entry on. This is the only kind whose payload the Raft core reads.
+    /// Defines the members of the group from this entry on. This is the only kind whose payload the Raft core reads.
     Configuration = 2,
-    /// A command whose entry is no longer needed after it was applied.
+    /// A client's command. The state machine no longer needs the entry after applying it.
     CommandPlain = 3,
-    /// A command whose entry the state machine may retain, in whole or in part, as part of its state.
+    /// A client's command. The state machine may keep referring to the entry's bytes after applying it.
     CommandKeeping = 4,
-    /// Opens a session.
+    /// Opens a client session.
     Open = 5,
-    /// Closes a session.
+    /// Closes a client session.
     Close = 6,
-    /// Ends sessions whose clients have been silent for too long. With a special payload, it instead revokes a session
-    /// on behalf of an operator, or sets the owner of a client's session.
+    /// Ends sessions whose clients have been silent for too long. Two special payloads reuse this kind: one revokes a
+    /// session on an operator's request, and the other sets the owner of a session.
     Expire = 7,
     /// Records that the clients of idle sessions have sent keep-alives.
     Refresh = 8,
     /// Advances the group's replicated clock, so that timers fire even without other traffic.
     Tick = 9,
-    /// Skips an earlier entry that the state machine cannot apply. It may instead skip just the call into the machine
-    /// that failed while that entry was applied.
+    /// Skips an earlier entry that the state machine cannot apply. Alternatively, skips only the failing call into the
+    /// state machine, rather than the whole entry.
     Skip = 10,
     /// Makes the replicas save their state at this index as a checkpoint (a snapshot).
     Checkpoint = 11,
@@ -104,10 +104,10 @@ pub struct EntryView<'a> {
     pub payload: &'a [u8],
 }
 
-/// The status of a replica, which decides whether the replica counts towards quorums.
+/// Whether a replica counts towards quorums, and if not, why.
 ///
-/// A replica stops counting if it has lost data, for example in a disk rollback, or if its log has diverged from that
-/// of another member. `agreement/fence.rs` describes the transitions.
+/// A replica stops counting if it has lost data, for example because its disk was rolled back to an older state. It
+/// also stops counting if its log has diverged from another member's. `agreement/fence.rs` describes the transitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u16)]
 pub enum Standing {
@@ -117,9 +117,10 @@ pub enum Standing {
     /// The replica may have forgotten votes or acknowledged entries, or it was removed from its group without noticing.
     /// It still stores entries, but counts towards no quorum until a leader readmits it.
     Fenced = 1,
-    /// The replica's log has diverged from another member's, for example because a leader has a different entry at a
-    /// committed index. The replica counts towards no quorum, and an operator must decide which log to keep. A replica
-    /// also becomes split when an operator lets the group continue with another replica's log.
+    /// The replica counts towards no quorum, because its log has diverged from another member's. For example, a leader
+    /// has a different entry at a committed index. An operator must decide which log to keep.
+    ///
+    /// This standing is also set when an operator makes the group continue with another replica's log.
     Split = 2,
 }
 
@@ -147,7 +148,7 @@ impl Standing {
         matches!(self, Self::Intact)
     }
 
-    /// Returns a short name for output that people or programs read. The name of `Intact` is `"whole"`.
+    /// Returns the name under which this standing is shown to users and tools. `Intact` is shown as `"whole"`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -167,8 +168,8 @@ pub struct HardState {
     pub voted_for: Option<ReplicaNumber>,
     /// Whether this replica counts towards quorums.
     pub standing: Standing,
-    /// The member that received an unconfirmed snapshot from this replica. Unconfirmed means that a majority of the
-    /// voters had not yet confirmed the snapshot's state. The Raft core only stores this value for its caller.
+    /// The member to which this replica sent a snapshot before a majority of the voters had confirmed the snapshot's
+    /// contents. The Raft core does not use this value, and only stores it for the caller.
     pub copied_to: Option<ReplicaNumber>,
 }
 

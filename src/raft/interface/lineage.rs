@@ -1,37 +1,37 @@
 //! Defines the *lineage* of a log: its terms with their index ranges, including entries that were compacted away.
 //!
-//! If members lose data in a disk rollback, two logs can diverge at a committed entry. Raft's consistency check cannot
-//! see that once the entry has been compacted away. Comparing the lineages of the logs reveals it:
+//! If members lose data because their disks are rolled back, two logs can diverge at a committed entry. Raft's
+//! consistency check cannot detect the divergence once the entry has been compacted away. Comparing the lineages can:
 //!
 //! ```text
-//!   one log     │ term 1 │ term 2      │      not known      │ term 9    │
-//!   another     │ term 1 │ term 2 │ term 3 │
-//!                                 └─ the logs differ from here on
+//!   log A   term 1: entries 1-4    term 2: entries 5-9
+//!   log B   term 1: entries 1-4    term 2: entries 5-7    term 3: entries 8-20
 //! ```
 //!
+//! These two logs differ from index 8 on.
+//!
 //! Comparing terms is enough only as long as each term has one leader. Members that forgot their votes may elect a
-//! second leader in the same term, whose entries have the same indexes and term as those of the first. So each leader
-//! chooses a random *mark* for its term, and lineages include the marks.
+//! second leader in the same term. Different entries can then have the same index and term. To tell them apart, each
+//! leader chooses a random number for its term, the *mark*, and lineages include the marks.
 //!
 //! An encoded lineage has one record of 24 bytes for each term:
 //!
 //! ```text
-//!   byte  0     4     8            16          24
-//!         term  mark  first index  last index
+//!   bytes 0..4 term,  4..8 mark,  8..16 first index,  16..24 last index
 //! ```
 
 use crate::interface::entry::Position;
 use alloc::vec::Vec;
 use margay_types::{Index, Term};
 
-/// The maximum number of terms in a lineage that is sent or saved. Each replica writes its lineage again in every
-/// segment (log file).
+/// The maximum number of terms in a lineage that is sent or saved. A lineage must stay small, because each replica
+/// writes it again to every log file.
 /// Test: `a_long_lineage_keeps_the_terms_that_an_absent_member_needs`.
 const TERMS_MAX: usize = 16;
 
 const TERM_RECORD_BYTES: usize = 24;
 
-/// The mark and the entries of one term, as far as they are known.
+/// What is known about one term: its mark, and the range of its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct TermRecord {
     term: Term,
@@ -75,7 +75,8 @@ impl Lineage {
         pairs.min()
     }
 
-    /// Returns whether this log is proven to lack an entry of the other log, because it is shorter or contradicts it.
+    /// Returns whether this log is proven to lack an entry of the other log. That is the case if this log is shorter,
+    /// or if the two logs have diverged.
     #[must_use]
     pub fn lacks(&self, other: &Self) -> bool {
         self.last().index < other.last().index || self.contradiction(other).is_some()
@@ -155,9 +156,9 @@ impl Lineage {
 
     /// Shortens the lineage to at most [`TERMS_MAX`] terms.
     ///
-    /// `stable` is the index up to which the members are known to have the log on disk, so their logs can diverge only
-    /// after it. The terms that end before `stable` are therefore dropped first. If that is not enough, terms are
-    /// dropped from the middle, which keeps the terms just after `stable` and the newest terms.
+    /// The members are known to have the same log on disk up to the index `stable`, so the terms that end before that
+    /// index are dropped first. If too many terms remain, the oldest and the newest of them are kept, and those in the
+    /// middle are dropped.
     pub(crate) fn shortened(mut self, stable: Index) -> Self {
         let newest = self.last().term;
         self.records
@@ -175,11 +176,13 @@ impl Lineage {
         self
     }
 
+    /// Returns the term, first index and last index of each record that has entries.
     fn spans(&self) -> impl Iterator<Item = (Term, Index, Index)> + '_ {
         let records = self.records.iter();
         records.filter_map(|it| it.entries.map(|(first, last)| (it.term, first, last)))
     }
 
+    /// Returns the record of `term`, inserting an empty one if there is none.
     fn record_mut(&mut self, term: Term) -> &mut TermRecord {
         let search = self
             .records
@@ -198,11 +201,12 @@ impl Lineage {
 }
 
 impl TermRecord {
-    /// Returns an index at which the two records cannot belong to the same log, if there is one.
+    /// Returns an index at which the two records prove that their logs differ, if there is one.
     ///
-    /// Within one log, a term has one leader, and its entries precede those of later terms. So the records contradict
-    /// each other if they have different marks for the same term, or if the earlier term does not end before the later
-    /// one begins.
+    /// Within one log, a term has one leader, and its entries precede those of later terms. The logs therefore differ
+    /// in two cases:
+    /// * The records have the same term, but different marks.
+    /// * The earlier term does not end before the later term begins.
     fn contradiction(&self, other: &Self) -> Option<Index> {
         if self.term > other.term {
             return other.contradiction(self);
@@ -247,13 +251,14 @@ pub enum LineageBody {
     Request,
     /// The lineage of the leader's whole log.
     Leader(Lineage),
-    /// The lineage of a follower's committed entries. The follower sends it when it contradicts the leader's lineage.
+    /// The lineage of a follower's committed entries. The follower sends this message if these entries conflict with
+    /// the leader's lineage.
     Committed(Lineage),
-    /// The term and the last index that the sender found on its disk at startup.
+    /// The term and the last index that the sender found on its disk at startup. The receiver uses them to check
+    /// whether the sender has lost entries that it had acknowledged.
     ///
-    /// It is sent if the sender has entered a later term since startup, without following the receiver or reporting its
-    /// log to it. The sender may have voted in that term. The receiver checks whether the sender had lost acknowledged
-    /// entries.
+    /// The message is needed if the sender entered a later term before the receiver could make this check. The sender
+    /// may then have voted with an incomplete log.
     Started(Position),
 }
 

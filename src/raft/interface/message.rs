@@ -1,11 +1,12 @@
 //! Defines the messages between the replicas of a group. Standard Raft messages are named as in Ongaro's thesis.
 //!
-//! The messages do not name the group, the sender or the receiver, because the caller wraps them in an envelope that
-//! does. The caller must also drop messages from before a restart of the sender.
+//! The messages do not name the group, the sender or the receiver. The *caller* (the code that drives a replica) adds
+//! these in an envelope. Once a sender has restarted, the caller must drop the messages from the sender's old process.
 //!
-//! Five messages, from `Recall` to `Contradiction`, are not part of standard Raft. They handle replicas that have
-//! forgotten *promises* (their term, their vote, or entries that they acknowledged), for example in a disk rollback.
-//! Such a replica is *fenced*: it counts towards no quorum until a leader readmits it.
+//! A replica's *promises* are its term, its vote, and the entries that it has acknowledged. A replica can forget
+//! promises, for example if its disk is rolled back. It is then *fenced*: it counts towards no quorum until a leader
+//! readmits it. The five messages from `Recall` to `Contradiction` deal with forgotten promises, and are not part of
+//! standard Raft.
 
 use crate::interface::entry::Position;
 use crate::interface::recollection::MemberPromises;
@@ -13,8 +14,8 @@ use margay_types::{Index, Term, Ticks};
 
 /// A sequence number that a leader puts in its requests, and that the members echo in their responses.
 ///
-/// If a round started after a read arrived, and a quorum responds to that round, the leader was still the leader when
-/// the read arrived (thesis 6.4). A leader never reuses a round number within its term.
+/// To confirm a read, the leader starts a new round after the read has arrived. If a quorum echoes that round, no newer
+/// leader existed when the read arrived (thesis 6.4). A leader never reuses a round number within its term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round(pub u64);
 
@@ -42,21 +43,21 @@ pub enum Message {
     ReadIndex(ReadIndex),
     /// The response to a [`ReadIndex`].
     ReadIndexResponse(ReadIndexResponse),
-    /// Asks what the receiver remembers of the sender's promises.
+    /// Asks which of the sender's promises the receiver has on record.
     Recall(Recall),
     /// The response to a [`Recall`]. It is also sent unrequested on a new connection.
     Recollection(Recollection),
     /// Reports how much of the log the leader has on disk, so that the members can remember that.
     LeaderProgress(LeaderProgress),
-    /// Names the index up to which a fenced member needs the log in order to count towards quorums again.
+    /// Lets a fenced member count towards quorums again, provided that it has the log up to a given index.
     Readmission(Readmission),
     /// Reports that the leader's log contradicts an entry that the sender has committed.
     Contradiction(Contradiction),
 }
 
 impl Message {
-    /// Returns whether this message makes `earlier` redundant, because it covers the same information or is more
-    /// recent. Both must be for the same member and the same term.
+    /// Returns whether this message makes `earlier` redundant, because it carries the same or newer information. The
+    /// two messages must have the same receiver and the same term.
     pub(crate) fn supersedes(&self, earlier: &Self) -> bool {
         match (self, earlier) {
             (Self::AppendResponse(now), Self::AppendResponse(before)) => now.supersedes(before),
@@ -92,8 +93,8 @@ impl Message {
         }
     }
 
-    /// Returns whether the message is a promise, on which elections, commits or reads rely. This includes a vote
-    /// request, which implies the candidate's vote for itself.
+    /// Returns whether the message conveys a promise on which elections, commits or reads rely. A vote request counts,
+    /// because it implies the candidate's vote for itself.
     pub(crate) fn is_promise(&self) -> bool {
         match self {
             Self::PreVoteResponse(_)
@@ -166,13 +167,13 @@ pub struct AppendEntries {
     pub previous: Position,
     /// The index of the request's last entry. It equals `previous.index` if the request has no entries.
     pub last: Index,
-    /// Whether the request may carry fewer entries than `last` says. This is set if the entries must be read from disk
-    /// and their sizes are not known in advance. The response shows how many entries the follower received.
+    /// Whether the entries that are actually sent may end before `last`. The leader sets this flag if the entries must
+    /// be read from disk, and it does not know how many fit in one request. The response shows how many arrived.
     pub may_shorten: bool,
     /// The leader's commit index.
     pub commit_index: Index,
-    /// The index up to which the log has become durable on all members, except for non-voters that the group never
-    /// waits for. A member that was added later may still lack these entries.
+    /// The index up to which the log is durable on all members. Passive learners, which the group never waits for, are
+    /// not counted. A newly added member may also still lack these entries.
     pub stable_index: Index,
     /// The leader's latest round.
     pub round: Round,
@@ -183,8 +184,8 @@ pub struct AppendEntries {
 pub enum AppendOutcome {
     /// The follower's log matches the leader's up to `proven`, and these entries are durable on the follower.
     Accepted {
-        /// The last index that the request proved to match. This is the request's last entry, or an earlier one if the
-        /// follower had no space for new entries.
+        /// The last index at which the two logs are proven to match. It is the index of the request's last entry, or a
+        /// lower index if the follower had no space for new entries.
         proven: Index,
     },
     /// The follower rejected the request, usually because the logs differ at or before the request's `previous`.
@@ -205,10 +206,10 @@ pub struct AppendResponse {
     pub outcome: AppendOutcome,
     /// The request's round, or 0 if the request was from an earlier term.
     pub round: Round,
-    /// For how long after hearing from the leader the follower refuses to vote for other candidates (leader
-    /// stickiness), except in an election that the leader initiates. The leader's lease relies on this.
+    /// For how long after hearing from the leader the follower refuses to vote for other candidates. The leader's lease
+    /// relies on this period. It does not apply to an election that the leader itself initiates.
     pub sticky_ticks: Ticks,
-    /// Whether the follower's state machine is still applying entries.
+    /// Whether the follower's state machine is running normally, as opposed to having stopped.
     pub applies: bool,
     /// Whether the follower is excluded from quorums, for example because it has forgotten promises. If so, the
     /// response only shows which entries the follower has.
@@ -216,6 +217,7 @@ pub struct AppendResponse {
 }
 
 impl AppendResponse {
+    /// Returns whether this response makes `earlier` redundant.
     fn supersedes(&self, earlier: &Self) -> bool {
         let covers = match (self.outcome, earlier.outcome) {
             (
@@ -244,8 +246,8 @@ pub struct Heartbeat {
     pub term: Term,
     /// The leader's commit index. The follower commits only as far as its log is proven to match the leader's.
     pub commit_index: Index,
-    /// The index up to which the log has become durable on all members, except for non-voters that the group never
-    /// waits for. A member that was added later may still lack these entries.
+    /// The index up to which the log is durable on all members. Passive learners, which the group never waits for, are
+    /// not counted. A newly added member may also still lack these entries.
     pub stable_index: Index,
     /// The leader's latest round.
     pub round: Round,
@@ -261,13 +263,12 @@ pub struct HeartbeatResponse {
     /// The last index at which the follower knows that its log matches the leader's, whether or not the entry is
     /// durable. The leader uses it to detect lost append requests, and to decide which entries to send again.
     pub proven: Index,
-    /// For how long after hearing from the leader the follower refuses to vote for other candidates (leader
-    /// stickiness), except in an election that the leader initiates. The leader's lease relies on this.
+    /// For how long after hearing from the leader the follower refuses to vote for other candidates. The leader's lease
+    /// relies on this period. It does not apply to an election that the leader itself initiates.
     pub sticky_ticks: Ticks,
-    /// Whether the follower's state machine is still applying entries.
+    /// Whether the follower's state machine is running normally, as opposed to having stopped.
     pub applies: bool,
-    /// Whether the follower asks for a checkpoint (a snapshot), for example because this group's entries prevent it
-    /// from freeing log space.
+    /// Whether the follower asks for a checkpoint (a snapshot), for example because it needs to free log space.
     pub wants_checkpoint: bool,
     /// Whether the follower is excluded from quorums, for example because it has forgotten promises. If so, the
     /// response does not confirm the round.
@@ -302,19 +303,19 @@ pub struct ReadIndexResponse {
     pub index: Option<Index>,
 }
 
-/// Asks the receiver which promises (terms and acknowledged entries) it remembers of the sender, so that the sender can
-/// detect that it has lost some. The receiver does not adopt the term of this message.
+/// Asks which of the sender's promises the receiver has on record. From the answer, the sender can tell whether it has
+/// forgotten any. The receiver does not adopt the term of this message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recall {
     /// The sender's term.
     pub term: Term,
 }
 
-/// Reports the promises (terms and acknowledged entries) that the sender remembers of the receiver.
+/// Tells the receiver which of its promises the sender has on record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recollection {
-    /// The sender's current term. A candidate makes its term durable before it requests votes, so the receiver cannot
-    /// have voted for the sender in a greater term.
+    /// The sender's current term. It is an upper bound on the terms in which the receiver may have voted for the
+    /// sender, because a candidate makes its term durable before it requests votes.
     pub term: Term,
     /// The receiver's promises, as far as the sender has seen them.
     pub promises: MemberPromises,
@@ -329,8 +330,7 @@ pub struct LeaderProgress {
     pub committed: Position,
 }
 
-/// Allows a fenced member (one that has lost data) to count towards quorums again, provided that it has the log up to
-/// `index`.
+/// Lets a fenced member count towards quorums again, provided that it has the log up to `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Readmission {
     /// The leader's term.
@@ -344,6 +344,7 @@ pub struct Readmission {
 pub struct Contradiction {
     /// The sender's term.
     pub term: Term,
-    /// An entry that the sender has committed. The leader has a different entry at this index.
+    /// The sender's committed entry that conflicts with the leader's log. If that entry was compacted away, this is the
+    /// sender's last compacted entry instead.
     pub committed: Position,
 }

@@ -7,47 +7,49 @@ use margay_types::Ticks;
 pub struct Window {
     /// The maximum number of unanswered requests.
     pub messages_max: usize,
-    /// The total size of the records in unanswered requests at which the leader stops sending. The last request may
-    /// exceed this limit, so that even a very large entry is sent eventually.
+    /// The leader stops sending once the entries in unanswered requests total this many bytes. The last request may
+    /// exceed the limit, so that even a very large entry is sent eventually.
     pub bytes_max: u64,
 }
 
 /// The settings of a replica. All replicas of a group should use the same settings, but safety does not depend on that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The minimum election timeout. For the same time after hearing from its leader, a follower refuses to vote for
-    /// other candidates, except in a leadership transfer. This is called leader *stickiness*.
+    /// The minimum election timeout. It is also the *sticky period*: for this long after hearing from its leader, a
+    /// follower refuses to vote for other candidates, except in a leadership transfer.
     pub election_ticks_min: Ticks,
-    /// The upper bound of the election timeout. Timeouts are drawn from `[election_ticks_min, election_ticks_max)`. The
-    /// very first election uses other ranges if the group has a preferred leader.
+    /// The upper bound of the election timeout. Timeouts are drawn from `[election_ticks_min, election_ticks_max)`.
+    /// Other ranges apply to a group's very first election if `Replica::set_preferred_leader` was called.
     pub election_ticks_max: Ticks,
-    /// The minimum difference between the election timeouts of two voters of a group, if the range of timeouts is wide
-    /// enough. 0 allows equal timeouts. The default is two ticks, because two nodes tick at different moments, so
-    /// timeouts that differ by one tick may expire almost together.
+    /// The minimum difference between the election timeouts of any two voters of a group. It is ignored if it is 0, or
+    /// if the range of timeouts is too narrow.
+    ///
+    /// The default is 2. Nodes do not tick at the same instant, so timeouts that are one tick apart may expire almost
+    /// together.
     pub election_slot_ticks: Ticks,
     /// The interval at which a leader sends heartbeats when it has no entries to send.
     pub heartbeat_ticks: Ticks,
-    /// The longest stickiness period that a follower reports to its leader. The follower reports the smaller of this
-    /// value and `election_ticks_min`, and the leader bases its lease on the report.
+    /// A cap on the sticky period that a follower reports to its leader. The follower reports the smaller of this value
+    /// and `election_ticks_min`. The leader computes its read lease from the reported period.
     ///
-    /// While a leader may still rely on the reported period, the caller must not set `election_ticks_min` below it, not
-    /// even after a restart.
+    /// Until that lease has ended, `election_ticks_min` must not be lowered below the reported period, even across a
+    /// restart.
     pub sticky_ticks_max: Ticks,
     /// The limits on unanswered append requests to one follower.
     pub window: Window,
-    /// The maximum total size of the records in one append request. A single entry may exceed it.
+    /// The maximum total size of the entries in one append request. A single entry may exceed it.
     pub append_bytes_max: u64,
-    /// The number of newest entries whose sizes the replica keeps in memory. Older entries are sent one request at a
-    /// time.
+    /// How many of the newest entries have their sizes kept in memory. When the leader sends older entries, it waits
+    /// for the response to each request before it sends the next.
     pub tail_entries_max: usize,
-    /// The interval at which a replica saves its record of the other members' acknowledgements, if the record has
-    /// changed. The record is used to detect disk rollbacks.
+    /// The interval at which a replica saves its *memory*, if that has changed. The memory is a record of the other
+    /// members' acknowledgements, and serves to detect that a member's disk was rolled back.
     pub memory_write_ticks: Ticks,
 }
 
 impl Options {
-    /// Returns how many ticks a response may take. This can be longer than the heartbeat interval, because a heartbeat
-    /// does not wait for the response to the previous one.
+    /// Returns the time to allow for a round trip: a fifth of the minimum election timeout, but at least one heartbeat
+    /// interval.
     pub(crate) fn round_trip_ticks(&self) -> u32 {
         (self.election_ticks_min.number() / 5).max(self.heartbeat_ticks.number())
     }

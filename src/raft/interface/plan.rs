@@ -1,29 +1,29 @@
-//! Defines the *plan*: the state of membership changes that is stored in a configuration, next to the members.
+//! Defines the *plan*: the state of a group's membership changes. It is stored in the group's configuration.
 //!
 //! A change can take several steps, for example adding a learner and promoting it later. The leader may fail between
-//! the steps, so the plan is replicated in the log, and any new leader can continue the change. It is encoded as
-//! follows:
+//! the steps. The plan is therefore replicated in the log, so that a new leader can continue the change.
 //!
-//! ```text
-//!   greatest number · count of intents · for each intent: number, intent · wanted_at: history, index
-//!   u16               u8                                  u16     u8                  varies   u64
-//! ```
+//! The encoding has these parts, in order:
+//! * `greatest_number` (`u16`).
+//! * The length of `intents` (`u8`).
+//! * For each intent, the replica number (`u16`) and the intent (`u8`).
+//! * `wanted_at`, as its history (variable length) and its index (`u64`).
 
 use alloc::vec::Vec;
 use margay_types::{History, Index, ReplicaNumber, Revision};
 
 /// The purpose of a learner.
 ///
-/// A learner without an intent becomes a voter as soon as it has caught up. If there is a voter on the same node, the
-/// learner replaces that voter.
+/// A learner need not have an intent. Without one, it becomes a voter as soon as it has caught up, and replaces the
+/// voter on its node if there is one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LearnerIntent {
-    /// The learner is meant to become a voter. The caller decides when to promote it.
+    /// The learner is meant to become a voter, but not automatically: the code that drives Raft decides when.
     Vote = 1,
     /// The learner is passive: it receives all entries, but the group never waits for it.
     Passive = 2,
-    /// The learner is passive, and was a voter before. A replica with its number must therefore never be created again,
-    /// because that replica would have forgotten its votes.
+    /// The learner is passive, and used to be a voter. If it is lost, it must not be created again under the same
+    /// replica number, because the new replica would not know the old one's votes.
     Demoted = 3,
 }
 
@@ -34,17 +34,18 @@ impl LearnerIntent {
 /// The state of membership changes that is stored in a configuration, so that any new leader can continue a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The greatest replica number that the group has ever used. To leave the plan empty where possible, this field is
-    /// 0 if a voter or learner still has that number. `Configuration::greatest_number` covers both cases.
+    /// The greatest replica number that the group has ever used, or 0 if a member of `voters` or `learners` has that
+    /// number. Storing 0 keeps the plan empty where possible. `Configuration::greatest_number` returns the real number
+    /// in both cases.
     pub greatest_number: ReplicaNumber,
     /// The learners that have an intent, sorted by replica number.
     pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
-    /// The cluster's metadata group decides which members each group should have. This is the revision of the latest
-    /// such decision that this group has accepted.
+    /// The revision of the latest membership request that this group has accepted. Such requests come from the Raft
+    /// group that holds the cluster's metadata.
     pub wanted_at: Revision,
 }
 
-/// The plan of a configuration that has none.
+/// The empty plan, which stands in when a configuration stores no plan.
 pub(crate) static NO_PLAN: Plan = Plan {
     greatest_number: ReplicaNumber::new(0),
     intents: Vec::new(),

@@ -1,21 +1,15 @@
 //! Defines a replica's *memory*, the durable record of what the other members have promised, and its encoding.
 //!
 //! A member's *promises* are its term, its vote, and the entries that it has acknowledged. A member whose disk was
-//! rolled back cannot notice by itself that it has lost some of them, but the memory of another member can prove it.
-//! The caller stores the encoded memory without interpreting it:
+//! rolled back cannot notice by itself that it has lost promises, but another member's memory can prove the loss.
+//!
+//! The encoding consists of these parts, with their sizes in bytes:
 //!
 //! ```text
-//!   header:
-//!   byte  0                8               12            14       15    16
-//!         committed index  committed term  member count  version  zero
-//!
-//!   for each member (32 bytes):
-//!         0       2     4         8               12            16               24            32
-//!         number  zero  answered  committed term  matched term  committed index  matched index
-//!
-//!   in version 2, after the members:
-//!         0               8             16
-//!         state replaced  tail deleted  lineage (the terms of the log)
+//!   header          committed index (8), committed term (4), member count (2), version (1), padding (1)
+//!   each member     replica number (2), padding (2), highest term (4), committed term (4), matched term (4),
+//!                   committed index (8), matched index (8)
+//!   version 2 only  the two indexes of `PossibleLosses` (8 each, 0 for none), the encoded `Lineage`
 //! ```
 
 use crate::interface::configuration::MEMBERS_MAX;
@@ -29,15 +23,15 @@ const VERSION_WITH_LINEAGE: u8 = 2;
 const HEADER_BYTES: usize = 16;
 const MEMBER_BYTES: usize = 32;
 
-/// The terms and entries that a member has acknowledged, as far as another member has seen them. Each field may lag
-/// behind the member's actual state, but is never ahead of what the member has reported.
+/// The promises of one member, as another member has recorded them. Each field may lag behind the member's actual
+/// state, but is never ahead of what the member has reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemberPromises {
-    /// The last committed entry that the member acknowledged, or that it reported as being on its disk while it was the
-    /// leader.
+    /// The last committed entry that the member is known to have had on disk. A follower reveals this by its
+    /// acknowledgements, and a leader reports it explicitly.
     pub committed: Position,
-    /// The last index that the member acknowledged, whether committed or not, and the term of the leader that received
-    /// the acknowledgement. A later leader may have deleted the entry.
+    /// The last index that the member acknowledged, whether committed or not. The term is that of the leader that
+    /// received the acknowledgement, not that of the entry. A later leader may have deleted the entry.
     pub matched: Position,
     /// The greatest term that was recorded from the member's messages. The member's current term cannot be lower unless
     /// its disk was rolled back.
@@ -57,15 +51,16 @@ impl MemberPromises {
     }
 }
 
-/// Data that a replica has discarded or lost without an operator's decision. The replica may have had the only copy,
-/// and clients may have seen results that depend on it.
+/// Records that a replica has discarded or lost data without an operator's approval. That data may have been the only
+/// copy, and clients may have seen results that depend on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PossibleLosses {
-    /// The index at which the replica's state machine had stopped when its state was replaced by a snapshot from
-    /// another member.
+    /// Set if the replica's state machine stopped, and its state was then replaced by another member's snapshot. The
+    /// value is the index at which the state machine had stopped.
     pub state_replaced: Option<Index>,
-    /// The first index of a range of lost entries that may have been committed. Either the replica's own disk was
-    /// rolled back, or the replica deleted the entries and only then learned that another member had lost its copy.
+    /// The index of the first lost entry that may have been committed. There are two causes:
+    /// * The replica's own disk was rolled back.
+    /// * The replica deleted uncommitted entries, and later learned that another member had forgotten acknowledgements.
     pub tail_deleted: Option<Index>,
 }
 
@@ -77,8 +72,8 @@ pub struct Memory {
     pub committed: Position,
     /// The terms and entries that each other member has acknowledged, sorted by replica number.
     pub members: Vec<(ReplicaNumber, MemberPromises)>,
-    /// The lineage (the terms) of the committed entries, and the data that this replica may have lost. `None` until the
-    /// comparison of lineages is enabled in the group.
+    /// The lineage (the sequence of terms) of the committed entries, and the data that this replica may have lost.
+    /// `None` if the group does not compare lineages yet.
     pub lineage: Option<(Lineage, PossibleLosses)>,
 }
 
@@ -148,6 +143,7 @@ impl Memory {
     }
 }
 
+/// Decodes the part that follows the members in version 2.
 fn lineage_and_losses(bytes: &[u8]) -> Option<(Lineage, PossibleLosses)> {
     let (replaced, bytes) = bytes.split_first_chunk()?;
     let (deleted, lineage) = bytes.split_first_chunk()?;
@@ -164,6 +160,7 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_le_bytes(*bytes))
 }
 
+/// Decodes a position whose term and index are at the given byte offsets.
 fn position(bytes: &[u8], term_at: usize, index_at: usize) -> Option<Position> {
     let index = bytes.get(index_at..)?.first_chunk()?;
     Some(Position {

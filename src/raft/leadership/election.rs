@@ -5,16 +5,14 @@
 //!   nor a pre-vote, and ignores the term of the request. The only exception is an election that the leader itself
 //!   initiated (thesis 4.2.3, 6.4.1).
 //! * **Silent start.** After startup, a replica does not know when it last heard from a leader. So for at least one
-//!   minimum election timeout, it grants no votes and does not campaign. The only voter of a group does not need to
-//!   wait.
+//!   minimum election timeout, it grants no votes and does not campaign. The sole voter of a group does not wait.
 //!
-//! These rules must not lock out a replica whose term is greater than the leader's. That replica responds to the
-//! leader's messages with its own term, which makes the leader step down. A refused pre-vote also carries the term of
-//! the replica that refused it.
+//! A replica whose term is greater than the leader's can still rejoin the group. It responds to the leader's messages
+//! with its own term, which makes the leader step down. Its refusal of a pre-vote carries its term too.
 //!
 //! Voters that lose their leader at the same moment should not campaign at the same time. Election timeouts are
-//! therefore random, but each voter draws from its own set of values, if the range is wide enough. This holds in every
-//! group, however many groups a node has. With the default options, three voters draw from these values, in ticks:
+//! therefore random. If their range is wide enough, no two voters of a group can draw the same value. With the default
+//! options, three voters draw from these values, in ticks:
 //!
 //! ```text
 //!   voter 1   30    36    42    48    54
@@ -22,12 +20,12 @@
 //!   voter 3       34    40    46    52    58
 //! ```
 //!
-//! A new replica does not vote until its log has a configuration that includes it. It may have been created to replace
-//! another replica, and cannot know which majorities have been formed without it.
+//! A new replica does not vote until its log has a configuration that includes it. It may be the replacement for
+//! another replica, and cannot know which majorities were formed before it existed.
 //!
-//! An election timeout starts no campaign while the replica's own term or vote is being written. Vote requests are sent
-//! only after that write. If writes took longer than the election timeout, each campaign would otherwise be replaced by
-//! the next before its requests were sent, and the group would never elect a leader.
+//! An election timeout starts no campaign while the replica's term or vote is being written. Vote requests are sent
+//! only after that write. Without this rule, a slow disk could let each campaign time out before its requests were
+//! sent, and the group would never elect a leader.
 
 use crate::interface::effects::{Effect, WriteId};
 use crate::interface::entry::{HardState, Position};
@@ -44,9 +42,9 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{ReplicaNumber, Term};
 
 impl Replica {
-    /// Returns the term of a message, which the replica adopts before handling the message if it is greater than its
-    /// own. Returns `None` if the term must be ignored, as it is for a pre-vote, or for a vote request that would
-    /// disturb a working leader.
+    /// Returns the term of a message. If that term is greater than its own, the replica adopts it before handling the
+    /// message. Returns `None` if the term must be ignored, for example for a pre-vote, or for a vote request that
+    /// would disturb a working leader.
     pub(crate) fn term_to_learn(&self, message: &Message) -> Option<Term> {
         match message {
             Message::PreVote(_) => None,
@@ -59,8 +57,8 @@ impl Replica {
             Message::TimeoutNow(it) => Some(it.term),
             Message::ReadIndex(it) => Some(it.term),
             Message::ReadIndexResponse(it) => Some(it.term),
-            // These messages serve to detect a disk rollback. That check needs the term that this replica had before
-            // the message arrived.
+            // These two messages check whether a replica's disk was rolled back. The check needs this replica's term to
+            // be unchanged by the message.
             Message::Recall(_) | Message::Recollection(_) => None,
             Message::LeaderProgress(it) => Some(it.term),
             Message::Readmission(it) => Some(it.term),
@@ -168,10 +166,10 @@ impl Replica {
     }
 
     /// Records a completed write. If the write makes the term and the vote durable while no leader is known, the
-    /// election timer restarts, because no vote request or vote could be sent before.
+    /// election timer restarts. The replica could not send its vote or its vote requests until now.
     ///
     /// A candidate also extends its timeout by twice the time that it waited for its disk. The voters' disks are
-    /// probably just as slow, and each voter may have to finish another write before it can write its vote.
+    /// probably just as slow, and a voter may need two writes: one that is already in progress, and then its vote.
     pub(crate) fn note_written(&mut self, write: WriteId) {
         let was_durable = self.is_hard_state_durable();
         self.durability.on_written(write);
@@ -186,7 +184,7 @@ impl Replica {
         }
     }
 
-    /// Counts the candidate's own vote if that vote is durable, which is the same condition as for any other vote.
+    /// Counts the candidate's vote for itself, provided that the vote is durable.
     pub(crate) fn count_own_vote(&mut self, effects: &mut Vec<Effect>) {
         let HardState {
             term, voted_for, ..
@@ -214,7 +212,7 @@ impl Replica {
     }
 
     /// Steps down, and starts an election in a new term if this replica may campaign. Called when the leader learns
-    /// that a member which voted for it has lost data, so that this vote cannot be trusted.
+    /// that one of the members that elected it has lost data. That member's vote cannot be trusted.
     pub(crate) fn campaign_again(&mut self, effects: &mut Vec<Effect>) {
         assert!(self.is_leader(), "only a leader was elected");
         self.become_follower(self.hard_state.term, effects);
@@ -275,14 +273,14 @@ impl Replica {
             && self.hard_state.term < Term::new(u32::MAX)
     }
 
-    /// Returns whether this replica started so recently that a leader's lease may still rely on its stickiness from
-    /// before the restart. Always returns `false` for the only voter of a group.
+    /// Returns whether this replica is in its silent start, during which a leader's lease may still rely on the
+    /// replica's stickiness from before the restart. Always returns `false` for the sole voter of a group.
     pub(crate) fn is_in_silent_start(&self) -> bool {
         self.age_ticks < self.silent_start_ticks && !self.is_alone()
     }
 
-    /// Returns whether this replica is the only voter. Returns `false` while the latest configuration is uncommitted,
-    /// because a configuration with other voters could come back, and one of those voters could still be the leader.
+    /// Returns whether this replica is the sole voter. Returns `false` while the latest configuration is uncommitted,
+    /// because a truncation could restore the previous configuration, in which another voter may still be the leader.
     pub(crate) fn is_alone(&self) -> bool {
         self.alone
     }
@@ -307,7 +305,8 @@ impl Replica {
         self.durability.stalled_ticks() >= self.stall_limit_ticks()
     }
 
-    /// Returns how many ticks a leader waits for its own disk before it gives up leadership.
+    /// Returns how many ticks may pass without a completed write before the disk counts as stalled. A leader then gives
+    /// up leadership.
     pub(crate) fn stall_limit_ticks(&self) -> u32 {
         let elections = self.options.election_ticks_max.number();
         elections.saturating_mul(STALLED_WRITE_ELECTIONS)
@@ -322,8 +321,8 @@ impl Replica {
         let before = voters.iter().filter(|voter| voter.number < self.number);
         let before = u32::try_from(before.count()).expect("a configuration is small");
         // Divide the range of timeouts into cycles, each with one slot per voter. The voter picks a random cycle and
-        // uses its own slot in it. With fewer than two cycles the timeout would not be random, so the voter draws from
-        // the whole range instead.
+        // uses its own slot in that cycle. If fewer than two cycles fit, there is nothing to pick, so the voter draws
+        // from the whole range instead.
         let slot_ticks = self.options.election_slot_ticks.number();
         let cycle_ticks = slot_ticks * count;
         let cycles = (max - min).checked_div(cycle_ticks).unwrap_or(0);
@@ -341,8 +340,8 @@ impl Replica {
         );
     }
 
-    /// Sets the voter that should become the group's first leader. If each group prefers a different node, the leaders
-    /// are spread over the nodes. This only decides which replica campaigns first in the group's very first election.
+    /// Sets the voter that should become the group's first leader. The preference only decides which replica campaigns
+    /// first in the group's very first election. It lets the caller spread the leaders of many groups over the nodes.
     ///
     /// # Panics
     /// Panics if `preferred` is not a voter.
@@ -361,8 +360,9 @@ impl Replica {
         self.is_reluctant = is_reluctant;
     }
 
-    /// Returns whether a reluctant replica should ignore the election timeout that has just expired. It waits until the
-    /// timeouts of all other voters must have expired, but no longer, because it may have the only log that can win.
+    /// Returns whether this replica is reluctant to lead, and should ignore the election timeout that has just expired.
+    /// A reluctant replica waits until the timeouts of all other voters must have expired. Then it campaigns, because
+    /// its log may be the only one that can win.
     pub(crate) fn defers_campaign(&self) -> bool {
         let earlier_ticks = self
             .since_leader_ticks
@@ -372,9 +372,9 @@ impl Replica {
 
     /// Returns the range from which the election timeout is drawn.
     ///
-    /// Before the group's first term, the preferred leader uses short timeouts, so that it keeps retrying until the
-    /// other voters have finished their silent start. The other voters use long timeouts, so that they do not campaign
-    /// in the meantime.
+    /// Special ranges apply before the first term of a group that has a preferred leader. That replica uses short
+    /// timeouts, to retry often until the other voters have finished their silent start. The other voters use long
+    /// timeouts, so that they do not campaign first.
     fn election_timeout_range(&self) -> (u32, u32) {
         let min = self.options.election_ticks_min.number();
         let max = self.options.election_ticks_max.number();

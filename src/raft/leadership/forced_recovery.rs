@@ -1,17 +1,18 @@
-//! Lets a group that cannot regain its quorum continue with the log of a single replica, on an operator's command.
+//! Implements *forced recovery*: on an operator's command, a group that cannot regain its quorum continues with the log
+//! of a single replica. That replica *takes over* the group. For example:
 //!
 //! ```text
-//!   voters 1 2 3, of which 2 and 3 are lost or stuck
-//!       ──take_over──>  voter 1, and new learners 4 and 5 on the nodes of 2 and 3
+//!   before:  voters 1, 2 and 3, of which 2 and 3 are lost or stuck
+//!   after:   voter 1, and new learners 4 and 5 on the nodes of 2 and 3
 //! ```
 //!
-//! The chosen replica becomes the leader of a new term without asking other replicas. After its no-op, it appends a
-//! configuration with itself as the only voter, and with new learners in place of the other members. The caller brings
-//! the learners up to date and promotes them. Entries that only other replicas had are lost.
+//! The chosen replica becomes the leader of a new term without asking other replicas. It appends its no-op, and then a
+//! configuration in which it is the only voter. New learners replace the other members. The code that drives Raft later
+//! promotes these learners. Entries that only the other replicas had are lost.
 //!
-//! The old voters must not continue the group in parallel. Those that can be reached are first made to *stand aside*,
-//! which means that they stop taking part permanently. The others stand aside when they learn of the group's new
-//! *history*. The history is the list of the group's forced recoveries, and is stored in the configuration.
+//! The old voters must not continue the group in parallel, so they *stand aside*: they stop counting towards quorums.
+//! Reachable voters are told to do so before the recovery. The others do so when they learn of the recovery from the
+//! group's *history*, the list of forced recoveries that is stored in the configuration.
 
 use crate::interface::configuration::{Configuration, Member};
 use crate::interface::effects::Effect;
@@ -27,8 +28,8 @@ impl Replica {
     /// replicas' logs.
     ///
     /// `history` is the group's list of forced recoveries, including this one. `learners` are the new replicas that
-    /// replace the other members. Both are written to the log once this replica is the leader. If the process ends
-    /// before that entry is durable, the old members are in force again.
+    /// replace the other members. Once this replica is the leader, it appends a configuration entry with both. If the
+    /// process ends before that entry is durable, the old configuration applies again after the restart.
     ///
     /// # Panics
     /// Panics if this replica is not a member of any configuration that it knows.
@@ -78,10 +79,12 @@ impl Replica {
         self.memory.takeover_configuration.is_some() && self.alone
     }
 
-    /// Copies the `Plan` of the current configuration into `new_configuration`. The plan records each learner's intent
-    /// (whether it is meant to become a voter), and the greatest replica number used so far. Each new learner inherits
-    /// the intent of the old learner on its node, except that `Demoted` becomes `Passive`. The greatest number is kept
-    /// so that no number is reused.
+    /// Carries the current configuration's `Plan` over into `new_configuration`:
+    /// * Each new learner inherits the intent (to become a voter, or to stay passive) of the old learner on its node.
+    ///   `Demoted` becomes `Passive`, because the new learner has never been a voter.
+    /// * The greatest replica number used so far is kept, so that no number is reused.
+    ///
+    /// Adds no plan if both configurations fit version 1 of the encoding, which has no plans.
     fn with_plan_kept(&self, new_configuration: Configuration) -> Configuration {
         let before = self.configuration();
         if before.fits_version_1() && new_configuration.fits_version_1() {
@@ -114,8 +117,8 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Excludes this replica from all quorums, because an operator lets the group continue with the log of the replica
-    /// `kept`. The replica's standing becomes `Standing::Split`, from which no leader readmits it.
+    /// Excludes this replica from all quorums, because an operator has chosen the replica `kept` to take over. This
+    /// replica is marked as `Standing::Split`, so that no leader lets it count again.
     pub fn stand_aside(&mut self, kept: ReplicaNumber, effects: &mut Vec<Effect>) {
         self.split(kept, Position::ZERO, effects);
         self.finish_input(effects);
@@ -130,7 +133,7 @@ mod tests {
     use crate::tests::stage::*;
     use alloc::vec;
 
-    /// Nobody answers, and it has an entry that was not committed.
+    /// No other member responds, and the replica's log ends with an uncommitted entry.
     #[test]
     fn a_replica_that_takes_over_leads_alone_and_keeps_its_whole_log() {
         let mut stage = Stage::started(voters(&[1, 2, 3]), &[1, 1]);
@@ -162,7 +165,7 @@ mod tests {
         assert_eq!(stage.replica.standing(), Standing::Split);
         let evidence = stage.replica.evidence().expect("who goes on");
         assert_eq!(evidence.by, number(3));
-        // A fenced or split replica cannot lead, but may be the one that is kept.
+        // A replica that has stood aside cannot win an election, but an operator may still choose it to take over.
         stage
             .replica
             .take_over(vec![], History::FIRST, &mut stage.effects);
@@ -191,7 +194,8 @@ mod tests {
         assert!(stage.effects.iter().position(is_intact).unwrap() > members);
     }
 
-    /// Their leader is heard before this one leads, and changes the members. Much later, this one is elected.
+    /// Before the takeover completes, another leader changes the configuration. When the replica later wins an ordinary
+    /// election, it must keep that configuration.
     #[test]
     fn a_replica_whose_group_has_a_leader_after_all_does_not_take_over_later() {
         let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 1]);

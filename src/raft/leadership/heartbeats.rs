@@ -1,18 +1,15 @@
-//! Sends the leader's heartbeats, and omits them when appends can do their job.
+//! Sends the leader's heartbeats, and omits them when append requests can replace them.
 //!
-//! A *round* is a sequence number that the leader puts in its requests and the members echo. By echoing a new round, a
-//! member confirms that it still follows the leader. The leader starts a round at least once per heartbeat interval,
-//! unless the group has stopped its heartbeats (see `quiescence`). An idle leader starts rounds with heartbeats. A busy
-//! leader saves these messages by starting the round with an append that goes to all members anyway:
+//! A *round* is a sequence number that the leader puts in its requests. By echoing a new round, a member confirms that
+//! it still follows the leader. The leader starts a round at least once per heartbeat interval, unless the group has
+//! stopped its heartbeats (see `quiescence`).
 //!
-//! ```text
-//!   idle   H─────H─────H─────H─────H─────H       H  a heartbeat
-//!   busy   H··a··a··a··a··a··a··a··a··a··H       a  an append that starts a round
-//! ```
+//! An idle leader starts each round by sending heartbeats. A busy leader is sending appends to all members anyway, so
+//! it can put the new round in those appends instead.
 //!
-//! Unlike a heartbeat response, an append response waits until the member has written the entries. So an append starts
-//! a round only if all members have confirmed the previous round. If a member's disk is slow, the leader falls back to
-//! heartbeats.
+//! However, a member responds to an append only after it has written the entries, so a slow disk delays the
+//! confirmation. An append therefore starts a round only if all members have confirmed the previous round. Otherwise
+//! the leader falls back to heartbeats.
 
 use crate::interface::effects::Effect;
 use crate::interface::message::{Heartbeat, Message};
@@ -22,17 +19,19 @@ use crate::state::role::RoleState;
 use alloc::vec::Vec;
 use margay_types::ReplicaNumber;
 
-/// The number of heartbeat intervals after which the leader sends real heartbeats, even if appends could replace them.
-/// Members that run older releases do some periodic work only when a heartbeat arrives: they request a snapshot, and
-/// save their record of the other members' acknowledgements.
+/// For how many heartbeat intervals appends may replace heartbeats. After that, the leader sends real heartbeats for
+/// the sake of members that run older releases. Those members do some periodic work, such as requesting a snapshot,
+/// only when a heartbeat arrives.
 const HEARTBEAT_INTERVALS_MAX: u32 = 5;
 
 impl Replica {
     /// Sends heartbeats before they are due, so that the caller can combine the heartbeats of many groups in one
     /// network frame.
     ///
-    /// Does nothing if this replica is not the leader, or has already started a round of heartbeats or appends in this
-    /// tick. Also does nothing while appends are replacing heartbeats, because the group will probably not need one.
+    /// Does nothing in these cases:
+    /// * This replica is not the leader.
+    /// * It has already started a round in this tick.
+    /// * Appends are currently replacing heartbeats, so the next heartbeat will probably not be needed.
     pub fn heartbeat_early(&mut self, effects: &mut Vec<Effect>) {
         if let RoleState::Leader(leader) = &self.role
             && leader.ticks_since_round > 0
@@ -43,8 +42,9 @@ impl Replica {
         }
     }
 
-    /// Starts a round without sending heartbeats, if a round is due soon and every member is about to be sent an
-    /// append.
+    /// Starts a new round for the next appends to carry, instead of heartbeats. Requires that half of the heartbeat
+    /// interval has passed. Each member must also have confirmed the previous round, have a running state machine, and
+    /// be about to be sent an append.
     pub(crate) fn start_append_round(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -105,8 +105,8 @@ impl Replica {
         self.write_memory_if_due(effects);
     }
 
-    /// Sends the commit index to one member immediately, because clients read from that member. The message is a
-    /// heartbeat that repeats the latest round. Does nothing unless this replica is the leader.
+    /// Sends the commit index to one member immediately. Use this for a member that serves reads, and so needs a fresh
+    /// commit index. The message is a heartbeat that repeats the latest round. Does nothing on a non-leader.
     pub fn send_commit_index(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &self.role else {
             return;

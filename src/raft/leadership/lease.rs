@@ -3,13 +3,13 @@
 //! Without a lease, each linearizable read needs a round trip to a quorum. With a lease, the leader knows that its
 //! commit index is the group's latest, and can serve the read alone.
 //!
-//! A *round* is a sequence number that the leader puts in its requests. A member that echoes a round has heard from the
-//! leader after that round started. Its response also states a period during which it will neither vote nor campaign,
-//! even if it restarts (leader stickiness, see `election`). The exception is an election that the leader itself
-//! initiates, which ends the lease. Otherwise the lease lasts as long as the period has not ended for a quorum.
+//! After hearing from the leader, a member neither votes nor campaigns for a *sticky period*, even if it restarts. Each
+//! response states the length of that period. The lease lasts as long as a quorum is within its sticky periods. An
+//! election that the leader itself initiates overrides these periods, and so ends the lease.
 //!
-//! Only echoed rounds count. The leader's count of ticks since it last heard from a member proves nothing, because that
-//! count is reset when an idle group resumes its heartbeats.
+//! The leader also needs to know when a period began. It puts a sequence number, the *round*, in its requests. If a
+//! member echoes a round, the member's sticky period began no earlier than that round. The ticks since the member's
+//! last response cannot be used instead, because an idle group resets that counter when it resumes its heartbeats.
 
 use crate::interface::message::Round;
 use crate::replica::Replica;
@@ -32,8 +32,8 @@ impl Replica {
     /// Returns the end of the leader's lease on the caller's clock, or 0 if this replica has no lease. Before that
     /// time, a linearizable read may be served at the commit index.
     ///
-    /// `stickiness_end` is given the latest round that a member has confirmed, and the period for which the member
-    /// refuses to vote for other candidates. It must return the time at which that period ends.
+    /// `stickiness_end` receives the latest round that a member has echoed, and the length of the member's sticky
+    /// period. It must return the time at which the period ends, counted from the start of that round.
     #[must_use]
     pub fn lease_end(&self, stickiness_end: impl Fn(Round, Ticks) -> u64) -> u64 {
         let RoleState::Leader(leader) = &self.role else {
@@ -60,9 +60,8 @@ impl Replica {
         })
     }
 
-    /// Returns whether a leader's lease may currently rely on this replica not voting for another candidate. An
-    /// operator can force a replica to take over without an election. Such a forced recovery must wait until this
-    /// returns `false`.
+    /// Returns whether a leader's lease may currently rely on this replica's sticky period. If an operator forces this
+    /// replica to become the leader without an election, that must wait until this method returns `false`.
     #[must_use]
     pub fn may_support_lease(&self) -> bool {
         self.since_leader_ticks < self.options.election_ticks_min.number() && !self.is_alone()

@@ -1,20 +1,21 @@
 //! Decides when an idle group may become *quiescent*, which means that it stops sending heartbeats.
 //!
-//! Heartbeats for thousands of idle groups would waste CPU time and network capacity. Instead, a single *shard
-//! heartbeat* stands in for all the quiescent groups that two shards have in common. (A shard is the thread that runs
-//! the replicas of one core.) The caller sends these messages, and this file supplies the conditions:
+//! Heartbeats for thousands of idle groups would waste CPU time and network capacity. Instead, the threads that run the
+//! replicas (the *shards*) exchange *shard heartbeats*. One such message covers all quiescent groups that two shards
+//! have in common. The shard sends these messages, and this file supplies the conditions:
 //!
 //! * The leader may become quiescent when all members have the whole log and have responded to its latest heartbeat or
-//!   append. It then notifies the followers.
-//! * A follower may become quiescent if the notification is from its current leader, and its own log ends at the same
-//!   entry and is fully committed.
-//! * The caller ends quiescence, for example when the group has work or shard heartbeats stop arriving. The replica
-//!   then continues as if the last shard heartbeat had been a message from the other members.
+//!   append. The followers are then notified.
+//! * A follower may become quiescent if the notification is from its current leader. Its log must also end at the same
+//!   entry as the leader's, and be fully committed.
+//! * The shard ends quiescence, for example when the group has work or shard heartbeats stop arriving. The replica then
+//!   continues as if the last shard heartbeat had been a message from the other members.
 //!
-//! A group does not wait for an unresponsive *passive* member, which is a learner that is meant to stay a non-voter.
+//! A *passive* member is a learner that is meant to stay a non-voter. If it is unresponsive, the group may become
+//! quiescent without it.
 //!
-//! Safety does not depend on any of this. A replica that is quiescent by mistake only notices changes late, as if a
-//! message had been delayed.
+//! Safety does not depend on these conditions. A replica that is quiescent by mistake only notices changes late, as if
+//! a message had been delayed.
 
 use crate::interface::message::Round;
 use crate::replica::Replica;
@@ -23,8 +24,9 @@ use crate::state::role::RoleState;
 use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
-    /// Returns whether this replica is the leader of an idle group that may stop its heartbeats. That requires that the
-    /// log is fully replicated and committed, and that no read, transfer or write is pending.
+    /// Returns whether this replica is the leader of an idle group that may stop its heartbeats. The log must be fully
+    /// replicated and committed. No read, leadership transfer or disk write may be pending, and the record of the
+    /// members' acknowledgements (the *memory*) must have been saved.
     #[must_use]
     pub fn can_quiesce(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else {
@@ -47,8 +49,8 @@ impl Replica {
             && !self.has_unsaved_memory()
     }
 
-    /// Returns whether `member` is a passive member (a non-voter that the group never waits for) that has not responded
-    /// to this leader for an election timeout. The group may stop its heartbeats without regard to such a member.
+    /// Returns whether `member` is a passive member that has not responded to this leader for the minimum election
+    /// timeout. The group may stop its heartbeats without regard to such a member.
     #[must_use]
     pub fn is_absent_passive(&self, member: ReplicaNumber) -> bool {
         let RoleState::Leader(leader) = &self.role else {
@@ -75,22 +77,23 @@ impl Replica {
             && !self.has_unsaved_memory()
     }
 
-    /// Returns whether the log ends at `last`, all of it is committed and on the disks of all members but the passive
-    /// ones, and no local write is pending.
+    /// Returns whether all of these hold:
+    /// * The log ends at `last`, and is fully committed.
+    /// * All members except the passive ones have the whole log on disk.
+    /// * No local write is pending.
     fn is_fully_replicated_at(&self, last: Index) -> bool {
         let ends = [self.log.last_index(), self.commit_index, self.stable_index];
         ends == [last; 3] && !self.durability.has_pending_writes() && self.is_hard_state_durable()
     }
 
-    /// Counts ticks that passed while the group was quiescent (idle, without heartbeats). They advance no timeout, only
-    /// the replica's age. The age matters because a replica does not vote for a short time after startup.
+    /// Counts ticks that passed while the group was quiescent. They advance no timeout, but are added to the time since
+    /// startup. A replica needs that time, because it does not vote shortly after startup.
     pub fn count_quiescent_ticks(&mut self, ticks: u32) {
         self.age_ticks = self.age_ticks.saturating_add(ticks);
     }
 
-    /// Resumes normal timing after the group was quiescent (idle, without heartbeats). The replica resets its timers as
-    /// if it had just heard from the other members. The caller must then pass in the ticks that have elapsed since it
-    /// actually last heard from their nodes.
+    /// Resumes normal timing after the group was quiescent. The replica resets its timers as if it had just heard from
+    /// the other members. The caller must then advance the replica by the ticks since the last shard heartbeat.
     pub fn on_quiescence_ended(&mut self) {
         self.since_leader_ticks = 0;
         match &mut self.role {
@@ -108,6 +111,7 @@ impl Replica {
     }
 }
 
+/// Returns whether `member` is passive, and has been silent for at least `timeout_ticks`.
 fn is_absent(member: &Progress, timeout_ticks: u32) -> bool {
     member.is_passive && member.silent_ticks() >= timeout_ticks
 }

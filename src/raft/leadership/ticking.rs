@@ -1,20 +1,16 @@
 //! Counts time in ticks, and fires a replica's timeouts.
 //!
-//! Almost all ticks only increment counters. A caller with thousands of groups should not have to visit each of them a
-//! hundred times a second for that. So a replica reports in how many ticks it next has something to do, and can count
-//! several ticks at once:
+//! Almost all ticks only increment counters. A caller with thousands of groups should not have to visit each group on
+//! every tick. So `ticks_until_due` reports when the replica next has something to do, and `advance` counts several
+//! ticks at once. For example, if `ticks_until_due` returns 6, the caller can skip the replica for five ticks, and call
+//! `advance(6)` on the sixth.
 //!
-//! ```text
-//!   ticks      1  2  3  4  5  6  7  8
-//!              c  c  c  c  c  !              ticks_until_due() = 6 (c: only counts, !: a timeout fires)
-//!              └─ advance(5) ┘               equals five calls of `tick`: only counters change
-//!                             └─ advance(1)  the sixth tick fires the timeout
-//! ```
+//! An *input* is any other event that the caller passes in, such as a message or a completed write.
 //!
 //! Invariants:
 //! * For any `n`, `advance(n)` has the same result as `n` calls of `tick`.
-//! * Between two inputs, the deadline that `ticks_until_due` reports does not move earlier. An input may move it in
-//!   either direction. `inputs_only_postpone_due` reports when ordinary inputs can only move it later.
+//! * The deadline that `ticks_until_due` reports does not move earlier just because time passes. An input may move it
+//!   in either direction.
 
 use crate::interface::effects::Effect;
 use crate::interface::options::Options;
@@ -71,17 +67,16 @@ impl Replica {
         due.max(1)
     }
 
-    /// Returns whether ordinary inputs can only postpone the deadline that `ticks_until_due` reports, or leave it
-    /// unchanged. This excludes inputs that change the role or the members, or that start an operation such as a read
-    /// or a transfer.
+    /// Returns whether ordinary inputs cannot bring forward the deadline that `ticks_until_due` reports. An input is
+    /// not ordinary if it changes the role or the members, or starts an operation such as a read or a transfer.
     ///
-    /// That is normally the case while the group has a leader. Messages from the leader postpone a follower's election,
-    /// and responses postpone the leader's loss of its quorum.
+    /// The result is normally `true` while the group has a leader. The leader's messages only postpone a follower's
+    /// election timeout, and responses only postpone the leader's loss of its quorum.
     #[must_use]
     pub fn inputs_only_postpone_due(&self) -> bool {
         match &self.role {
-            // A member that reports that it is fenced (has lost data) stops counting towards the quorum immediately,
-            // which can bring the deadline forward.
+            // A fenced member (one that has lost data) does not count towards the quorum. A response that reports this
+            // can bring the deadline forward.
             RoleState::Leader(leader) => leader.members.iter().all(|(_, it)| !it.is_fenced()),
             RoleState::Follower(follower) => follower.leader.is_some() && !self.alone,
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => false,
@@ -199,8 +194,8 @@ impl Replica {
             .min(transfer)
     }
 
-    /// Returns the ticks until the election timeout expires. The only voter of a group is due on the next tick if it
-    /// can campaign.
+    /// Returns the ticks until the election timeout expires. Returns 1 if this replica is the only voter and can start
+    /// a campaign, because it need not wait for the timeout.
     fn election_due(&self) -> u32 {
         let waits_for_own_vote = matches!(self.role, RoleState::Candidate(_));
         if self.is_alone() && !waits_for_own_vote && self.can_campaign() {
@@ -217,10 +212,10 @@ impl Replica {
     }
 
     /// Returns the ticks until the leader must step down for lack of a quorum, assuming that no more responses arrive.
-    /// 0 means now. A result of at least one heartbeat interval may be only a lower bound.
+    /// 0 means now. The result is exact if it is less than one heartbeat interval, and otherwise only a lower bound.
     ///
-    /// A member counts for one minimum election timeout after its last response. Requests from the member do not count,
-    /// because they do not show that the leader's own messages are arriving.
+    /// A member counts towards the quorum for one minimum election timeout after its last response. Requests from the
+    /// member do not extend that time, because they do not show that the leader's own messages are arriving.
     fn ticks_to_quorum_loss(&self, leader: &Leader) -> u32 {
         let timeout_ticks = self.options.election_ticks_min.number();
         let all = leader.members.iter();

@@ -1,19 +1,14 @@
 //! Transfers leadership to another voter (thesis 3.10).
 //!
-//! The leader stops accepting proposals, brings the target's log up to date, and asks the target to campaign
-//! immediately. The other voters grant their votes even though they have recently heard from a leader.
-//!
-//! ```text
-//!   leader                                    target                        others
-//!     │ stops accepting proposals               │                              │
-//!     │ ── appends, until the logs are equal ──>│                              │
-//!     │ ── TimeoutNow ─────────────────────────>│ ── RequestVote (transfer) ──>│
-//!     │ <───────────── greater term ────────────│ <────────── votes ───────────│
-//! ```
+//! 1. The leader stops accepting proposals, and brings the target's log up to date.
+//! 2. It sends `TimeoutNow`, which makes the target campaign immediately.
+//! 3. The target marks its vote requests as a transfer. The other voters therefore grant their votes even though they
+//!    have recently heard from a leader.
+//! 4. The old leader steps down when it sees the target's greater term.
 //!
 //! If the transfer takes longer than the minimum election timeout, the leader abandons it and accepts proposals again.
-//! A leader that has sent `TimeoutNow` has no lease for the rest of its term, because the target could still win an
-//! election at any time.
+//! A leader that has sent `TimeoutNow` has no read lease for the rest of its term, because the target could still win
+//! an election at any time.
 
 use crate::interface::effects::Effect;
 use crate::interface::message::{Message, TimeoutNow};
@@ -34,8 +29,10 @@ pub enum TransferError {
     },
     /// The target is already the leader.
     Leads,
-    /// The target is not a voter, will not be one after the membership change in progress, or is excluded from quorums
-    /// because it has lost data.
+    /// The target cannot lead, for one of these reasons:
+    /// * It is not a voter.
+    /// * The membership change in progress removes it from the voters.
+    /// * It is *fenced*: it has lost data, and is excluded from quorums.
     NotVoter,
     /// Another transfer is in progress. It will end within one election timeout.
     UnderWay,
@@ -109,8 +106,8 @@ impl Replica {
         }
     }
 
-    /// Sends `TimeoutNow` to the member `from` if it is the target of the transfer in progress and has the whole log.
-    /// The message is sent only once per transfer.
+    /// Sends `TimeoutNow` to the member `from`, provided that this member is the target of the current transfer and has
+    /// the whole log. The message is sent only once per transfer.
     pub(crate) fn continue_transfer(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) {
         let message = Message::TimeoutNow(TimeoutNow {
             term: self.hard_state.term,
@@ -137,10 +134,11 @@ impl Replica {
         }
     }
 
-    /// Reports that the disk, which this replica shares with other groups, has completed no write for `stalled` ticks.
+    /// Reports that the disk has completed no write for `stalled` ticks. Other groups share this disk.
     ///
-    /// After two maximum election timeouts, a leader gives up leadership unless it is the only voter. It does so even
-    /// if this group has no pending write, because the group's next command would have to wait for the disk.
+    /// Once the stall has lasted twice the maximum election timeout, a leader gives up leadership, unless it is the
+    /// only voter. It does so even if its own group has no pending write, because the next command would have to wait
+    /// for the disk.
     pub fn on_stalled_disk(&mut self, stalled: Ticks, effects: &mut Vec<Effect>) {
         if self.is_leader() && !self.is_alone() && stalled.number() >= self.stall_limit_ticks() {
             self.hand_over(effects);
@@ -148,8 +146,8 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Steps down immediately. If a voter has responded recently, has the whole log, and is not excluded from quorums,
-    /// the leader first asks that voter to campaign.
+    /// Steps down immediately, after sending `TimeoutNow` to a suitable voter if there is one. A voter is suitable if
+    /// it has responded recently, has the whole log, and is not fenced.
     pub(crate) fn hand_over(&mut self, effects: &mut Vec<Effect>) {
         let message = Message::TimeoutNow(TimeoutNow {
             term: self.hard_state.term,

@@ -1,17 +1,19 @@
 //! Switches a replica between the roles of follower, pre-candidate, candidate and leader.
 //!
 //! ```text
-//!                timeout             quorum of pre-votes             quorum of votes
-//!   Follower ─────────────> PreCandidate ────────────────> Candidate ─────────────> Leader
-//!     ^  ^  │                   │                            ^   │                    │
-//!     │  │  └─ TimeoutNow ──────┼────────────────────────────┘   │                    │
-//!     │  └─ lost, leader found ─┘                                │                    │
-//!     ├─────── lost, leader found, greater term ─────────────────┘                    │
-//!     └─────── greater term, quorum lost, disk stalled, no longer a voter ────────────┘
+//!   from            to              when
+//!   follower        pre-candidate   the election timeout expires
+//!   follower        candidate       the leader sends TimeoutNow
+//!   pre-candidate   candidate       a quorum grants pre-votes
+//!   candidate       leader          a quorum grants votes
+//!   (pre-)candidate pre-candidate   the election timeout expires again
+//!   (pre-)candidate follower        it loses the election, or hears from a leader
+//!   leader          follower        it loses its quorum, its disk stalls, or it is no longer a voter
+//!   any role        follower        it learns of a greater term
 //! ```
 //!
-//! The data of each role is stored in its variant of `RoleState`, and is dropped when the role ends. Reads that are
-//! still waiting for a read index are refused at that point.
+//! The table shows the main transitions. The data of each role is stored in its variant of `RoleState`, and is dropped
+//! when the role ends. Reads that are still waiting for a read index are refused at that point.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::EntryKind;
@@ -64,7 +66,7 @@ impl Replica {
         );
     }
 
-    /// Requests pre-votes, to find out whether this replica could win an election without disturbing a working leader
+    /// Requests pre-votes. They show whether this replica could win an election, and do not disturb a working leader
     /// (thesis 9.6).
     pub(crate) fn become_pre_candidate(&mut self, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader does not campaign");
@@ -148,16 +150,17 @@ impl Replica {
             "the term starts at {first}, not at {term_start}"
         );
         self.mark_term(effects);
-        // In a forced recovery, an operator has made this replica the only voter (see `forced_recovery`). Append the
-        // new configuration now. If the replica is no longer the only voter, another leader has changed the members
-        // first, so the group had a quorum after all.
+        // If an operator has forced this replica to take over as the only voter (see `forced_recovery`), append the new
+        // configuration now. Skip that if the replica is no longer the only voter: another leader has then changed the
+        // members, so the group had a quorum after all.
         let taken_over = self.memory.takeover_configuration.take();
         if let Some(members) = taken_over.filter(|_| self.alone) {
             self.append_configuration(*members, effects);
         }
         if self.memory.stored_standing.take().is_some() {
-            // The replica was excluded from quorums before the forced recovery, and its disk still says so. Save that
-            // it counts again. No message waits for this write, because the term and the vote do not change.
+            // Before the forced recovery, this replica was excluded from quorums, and the hard state on disk still says
+            // so. Save the current hard state. No message waits for this write, because the term and the vote are
+            // unchanged.
             let (write, hard_state) = (self.durability.issue(), self.hard_state);
             effects.push(Effect::SaveHardState { write, hard_state });
         }
@@ -174,8 +177,8 @@ impl Replica {
         self.hard_state.term = term;
         self.hard_state.voted_for = voted_for;
         self.held.clear();
-        // The preferred leader gets a head start in the group's first election, so the other voters have long timeouts.
-        // If those stayed in force, the first failover would take several times as long.
+        // In term 0, the voters have special election timeouts that give the preferred leader a head start. Draw a
+        // normal timeout now, or the first failover would take several times as long.
         if had_first_timeout {
             self.restart_election_timer();
         }
@@ -194,6 +197,7 @@ impl Replica {
         }
     }
 
+    /// Refuses the reads that were still waiting in the role that has just ended.
     fn refuse_reads_of(&mut self, previous: RoleState, effects: &mut Vec<Effect>) {
         match previous {
             RoleState::Follower(follower) => follower.forwarded_reads.refuse_all(effects),

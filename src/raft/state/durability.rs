@@ -1,17 +1,15 @@
-//! Tracks which writes of a replica are durable, and up to which index its log is on disk.
+//! Tracks which writes of a replica are durable, and its *durable index*: the index up to which its log is on disk.
 //!
-//! All writes go into one log in order, so a single [`WriteId`] shows which writes are durable. Deriving the durable
-//! index from that takes more care, because an entry may be replaced while its write is in flight:
+//! Writes become durable in the order of their ids, so one [`WriteId`] shows which writes are durable. The durable
+//! index takes more care, because an entry may be replaced while its write is pending. For example:
 //!
-//! ```text
-//!   write 10  entry 5 of term 2 ──────────────────────────> completes late
-//!   write 11        truncate from 5 (durable index back to 4)      │
-//!   write 12              entry 5 of term 3                        v
-//!                                           must not count for entry 5 of term 3
-//! ```
+//! 1. Write 10 stores entry 5 of term 2.
+//! 2. Write 11 truncates the log from index 5.
+//! 3. Write 12 stores entry 5 of term 3.
+//! 4. Write 10 completes. The durable index must stay at 4, because the new entry 5 is not on disk yet.
 //!
-//! So a truncation also removes the deleted entries from the pending writes. In the example, write 10 no longer covers
-//! an entry, and only write 12 makes entry 5 durable.
+//! A truncation therefore also removes the deleted entries from the pending writes. In the example, write 10 then
+//! covers no entry, and only write 12 makes entry 5 durable.
 //!
 //! Pending writes of entries are stored as *runs*. A run is either one write of any number of entries, or consecutive
 //! writes of one entry each. A leader issues one write per proposal, so it normally needs only one run, however many
@@ -41,8 +39,8 @@ struct EntryWrites {
 }
 
 impl EntryWrites {
-    /// Returns the last index of this run that is on disk once the write `durable` has completed. If no entry of the
-    /// run is, returns the index just before the run.
+    /// Returns the last index of this run that is on disk once the write `durable` has completed. Returns the index
+    /// just before the run if none of its entries is on disk by then.
     fn durable_up_to(&self, durable: WriteId) -> Index {
         debug_assert!(self.first <= self.last, "writes of no entries: {self:?}");
         debug_assert!(self.first_write <= self.last_write, "no writes: {self:?}");
@@ -171,8 +169,9 @@ impl Durability {
 
     /// Allocates the id of a write that replaces the whole log with a snapshot at index `last`.
     ///
-    /// Earlier writes may still complete, but no longer advance the durable index. Until the snapshot is durable, the
-    /// durable index is at most `committed`, because later entries of the old log may conflict with the snapshot.
+    /// Earlier writes may still complete, but no longer advance the durable index. The old log's entries after the
+    /// commit index, `committed`, may conflict with the snapshot. The durable index is therefore capped at `committed`
+    /// until the snapshot is durable.
     pub(crate) fn replace(&mut self, committed: Index, last: Index) -> WriteId {
         self.durable_index = self.durable_index.min(committed);
         self.pending.clear();
@@ -246,7 +245,8 @@ impl Durability {
 }
 
 impl EntryWrites {
-    /// Returns whether `write` directly follows this run, and the run has exactly one entry per write.
+    /// Returns whether `write`, which stores one entry, can join this run. It must directly follow the run's last
+    /// write, and the run must have exactly one entry per write.
     fn can_extend_with(&self, write: WriteId) -> bool {
         assert!(write > self.last_write, "{write:?} is not behind {self:?}");
         let writes = self.last_write.0 - self.first_write.0;

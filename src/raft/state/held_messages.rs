@@ -9,14 +9,13 @@ use crate::state::durability::Durability;
 use crate::state::queue::Queue;
 use margay_types::ReplicaNumber;
 
-/// The maximum number of messages that wait for writes. Newer responses replace older ones, so the queue normally grows
-/// this long only while the disk is stalled. Further messages are dropped, which is safe because the network may drop
-/// them too.
+/// The maximum number of held messages. Further messages are dropped, which is safe because Raft tolerates message
+/// loss. The queue normally gets this long only while the disk is stalled.
 /// Tests: `answers_that_wait_for_a_write_are_bounded`,
 /// `answers_do_not_pile_up_behind_a_hard_state_that_is_not_durable`.
 pub(crate) const HELD_MESSAGES_MAX: usize = 4_096;
 
-/// A message that waits for a write.
+/// A message that is held back until `write` is durable.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeldMessage {
     pub(crate) write: WriteId,
@@ -25,6 +24,7 @@ pub(crate) struct HeldMessage {
 }
 
 impl HeldMessage {
+    /// Returns whether this is a `RequestVote` or a response to one.
     pub(crate) fn is_vote(&self) -> bool {
         matches!(
             self.message,
@@ -33,7 +33,7 @@ impl HeldMessage {
     }
 }
 
-/// The messages of a replica that wait for a write, in the order of the writes.
+/// The held messages of a replica, sorted by the write for which they wait.
 #[derive(Clone, Debug)]
 pub(crate) struct HeldMessages(Queue<HeldMessage>);
 
@@ -58,7 +58,8 @@ impl HeldMessages {
         self.0.clear();
     }
 
-    /// Adds a message, or drops it if too many are waiting already.
+    /// Adds a message. If it makes a queued message redundant, it takes that message's place. Otherwise, it is dropped
+    /// if the queue is full.
     pub(crate) fn push(&mut self, held: HeldMessage) {
         if self.replace(&held) || self.len() >= HELD_MESSAGES_MAX {
             return;
@@ -91,9 +92,10 @@ impl HeldMessages {
         is_replaced
     }
 
-    /// Removes and returns the next message whose write is durable. A message is skipped if the one after it is also
-    /// ready, and makes it redundant. For example, of consecutive acknowledgements to the leader, only the last is
-    /// sent.
+    /// Removes and returns the next message whose write is durable.
+    ///
+    /// A message is discarded if its successor in the queue is ready too and makes it redundant. For example, several
+    /// consecutive acknowledgements to the leader are reduced to the last one.
     pub(crate) fn pop_durable(&mut self, durability: &Durability) -> Option<HeldMessage> {
         loop {
             let first = self.0.pop_front_if(|it| durability.is_durable(it.write))?;

@@ -1,21 +1,14 @@
-//! Keeps the Raft core's in-memory view of the log: where each term begins, and the sizes of the newest entries.
+//! Keeps the Raft core's in-memory view of the log: where each term begins, and the sizes of the newest entries. The
+//! entries themselves are stored outside this crate.
 //!
-//! The entries themselves are stored outside this crate. The *floor* is the position just before the first entry; the
-//! entries up to there were compacted away. A *run* is a range of entries with the same term. The *tail* consists of
-//! the newest entries, whose sizes are known.
-//!
-//! ```text
-//!           floor                    tail_first        last_index
-//!             │                          │                 │
-//!   compacted │ term 3  │ term 4         │     │ term 7    │
-//!   ──────────┼─────────┴────────────────┼─────┴───────────┤
-//!             └── term runs: one per term ─────────────────┘
-//!                                        └── sizes ────────┘
-//! ```
+//! * A *position* is an index together with a term.
+//! * The *floor* is the position just before the first entry. The entries up to the floor may have been compacted away.
+//! * A *run* is a range of entries with the same term.
+//! * The *tail* consists of the newest entries, whose sizes are known.
 //!
 //! A run takes the same memory for one entry as for a million, so the terms of all entries after the floor are kept in
-//! memory. Sizes are kept only for the tail, which is enough to build appends for followers that keep up. Older entries
-//! are sent without knowing their sizes, one request at a time.
+//! memory. Sizes are kept only for the tail, which is enough to build append requests for followers that keep up. Older
+//! entries are sent without knowing their sizes, one request at a time.
 //!
 //! Invariants:
 //! * The runs ascend in both index and term. No run starts at or below the floor, or after the last entry.
@@ -46,14 +39,14 @@ impl TermRun {
     }
 }
 
-/// The indexes, terms and sizes of the log's entries, without their bytes. The fields that every append uses come
-/// first.
+/// The indexes, terms and sizes of the log's entries, without their bytes. For cache locality, the fields that every
+/// append uses are declared first.
 #[derive(Clone, Debug)]
 #[repr(C)]
 pub(crate) struct Log {
     last_index: Index,
-    /// A copy of the last run, or a run that stands for the floor if the log is empty. Nearly all lookups are for the
-    /// newest term, and can then skip `runs`.
+    /// A copy of the last run, which lets most lookups skip `runs`. If the log is empty, it holds the floor's index and
+    /// term.
     newest: TermRun,
     /// The sizes of the entries in the tail, in bytes, oldest first.
     sizes: VecDeque<u32>,
@@ -122,7 +115,7 @@ impl Log {
         self.runs.get(after.checked_sub(1)?).map(|run| run.term)
     }
 
-    /// Adds the terms of the floor and of all entries to `lineage`, a list of terms with their index ranges.
+    /// Adds the index range of each term in this log to `lineage`. The floor counts as a range of one entry.
     pub(crate) fn add_terms(&self, lineage: &mut Lineage) {
         let mut last = self.last_index;
         for run in self.runs.iter().rev() {
@@ -149,8 +142,8 @@ impl Log {
         self.term_at(index).map(|term| Position { term, index })
     }
 
-    /// Returns the highest position in this log whose index and term are both at most those of `other`, or the floor if
-    /// no entry qualifies. A log that contains `other` can match this log at most up to there.
+    /// Returns the last position at which this log could match another log that contains `other`. That is the last
+    /// entry whose index and term are both at most those of `other`, or the floor if there is no such entry.
     ///
     /// Both the leader and the follower use this after a rejected append, so resolving a conflict costs one round trip
     /// per term, not per entry.
@@ -224,8 +217,8 @@ impl Log {
         );
     }
 
-    /// Forgets the entries up to `floor`, which may have been compacted away. Does nothing unless `floor` is above the
-    /// current floor.
+    /// Makes `floor` the new floor, and forgets the entries up to it. Does nothing unless it is above the current
+    /// floor.
     pub(crate) fn raise_floor(&mut self, floor: Position) {
         if floor.index <= self.floor.index {
             return;
@@ -253,9 +246,9 @@ impl Log {
         self.check();
     }
 
-    /// Chooses the entries for an append request that starts at `first`, and returns the last index and the total size.
-    /// The request has at most `bytes_max` bytes, but at least one entry. Returns `None` if there is no entry at
-    /// `first`, or if its size is not known.
+    /// Chooses the entries for an append request that starts at `first`, and returns their last index and total size.
+    /// The size exceeds `bytes_max` only if the first entry alone does. Returns `None` if there is no entry at `first`,
+    /// or if its size is not known.
     pub(crate) fn batch_from(&self, first: Index, bytes_max: u64) -> Option<(Index, u64)> {
         assert!(
             first > self.floor.index,
@@ -337,7 +330,7 @@ mod tests {
         }
     }
 
-    /// Terms of the entries from 1 on; each has 10 bytes.
+    /// Builds a log with one 10-byte entry for each element of `terms`, starting at index 1.
     fn log(terms: &[u32]) -> Log {
         let mut log = Log::new(Position::ZERO, vec![], Index::ZERO, 4);
         for &term in terms {

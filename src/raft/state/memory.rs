@@ -1,17 +1,18 @@
-//! Holds the state with which a replica detects that a disk was rolled back, whether its own or another member's.
+//! Holds the state with which a replica detects that its own disk or another member's was rolled back.
 //!
-//! After a rollback, a replica may have forgotten *promises*: its term, its vote, or entries that it acknowledged. It
-//! cannot notice that by itself, so the members keep track of each other. The protocol is in `agreement`, and uses
-//! these terms:
+//! A replica's *promises* are its term, its vote and the entries that it has acknowledged. After a rollback it may have
+//! forgotten some of them. It cannot notice that by itself, so the members keep track of each other. The protocol is in
+//! `agreement`, and uses these terms:
 //!
-//! * The *memory* is a replica's record of the other members' promises. It is saved to disk periodically.
+//! * The *memory* (not RAM) is a replica's record of the other members' promises. It is saved to disk periodically.
 //! * In a *recall*, a replica asks the other members what they remember about it, for example after startup.
-//! * A *lineage* lists the terms of a log with their index ranges, including compacted entries. It also has each term's
-//!   *mark*, a random number that the term's leader chose. Replicas compare lineages to detect diverged logs.
-//! * A replica's *standing* says whether it counts towards quorums. It does not if it has forgotten promises, or if its
-//!   log has diverged.
-//!
-//! The log's *floor* is the position just before its first entry; the entries up to there were compacted away.
+//! * A *lineage* lists the terms of a log with their index ranges, including compacted entries. Replicas compare
+//!   lineages to detect diverged logs.
+//! * A *mark* is a random number that a leader chooses for its term. Lineages include the marks.
+//! * A replica's *standing* says whether it counts towards quorums. A replica is excluded if it has forgotten promises
+//!   or its log has diverged.
+//! * In a *forced recovery*, an operator lets one replica continue the group alone.
+//! * The log's *floor* is the position just before its first entry. The entries up to there were compacted away.
 
 use crate::interface::configuration::Configuration;
 use crate::interface::entry::{Position, Standing};
@@ -22,7 +23,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
-/// A replica's memory, and the state of the checks that use it. The fields that every message and tick use come first.
+/// A replica's memory, and the state of the checks that use it. For cache locality, the most used fields are declared
+/// first.
 #[derive(Clone, Debug, Default)]
 #[repr(C)]
 pub(crate) struct MemoryState {
@@ -42,44 +44,43 @@ pub(crate) struct MemoryState {
     members: Vec<(ReplicaNumber, MemberPromises)>,
     /// The proof that this replica has forgotten promises, or that its log has diverged from another member's.
     pub(crate) evidence: Option<Box<Evidence>>,
-    /// During a forced recovery, the configuration to append once this replica is the leader. In a forced recovery, an
-    /// operator lets this replica continue the group alone.
+    /// During a forced recovery, the configuration that this replica appends once it is the leader.
     pub(crate) takeover_configuration: Option<Box<Configuration>>,
-    /// The standing from before a forced recovery. Until the new configuration has been appended, this standing is
-    /// written to disk in place of the current one. After a crash in that period the old voters are in force again, and
-    /// this replica must not count towards their quorums.
+    /// The standing from before a forced recovery, if it excluded this replica from quorums. It is saved to disk
+    /// instead of the current standing until the new configuration has been appended. A crash before then brings back
+    /// the old configuration, in which this replica must remain excluded.
     pub(crate) stored_standing: Option<Standing>,
     /// The state of the lineage comparison, or `None` until that comparison is enabled.
     pub(crate) lineage_state: Option<Box<LineageState>>,
-    /// The first entry of the latest term in which this process was the leader. Cleared when it follows another leader.
+    /// The first entry of the latest term in which this replica was the leader, since its process started. Cleared when
+    /// the replica follows another leader.
     pub(crate) own_term_start: Option<Position>,
 }
 
 /// The state with which a replica detects that its log has diverged from the leader's.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LineageState {
-    /// The terms of the entries up to the floor, and the known marks, including those of later terms.
+    /// The terms of the compacted entries. It also holds the known marks, even those of terms after the floor.
     pub(crate) past_terms: Lineage,
-    /// The term of the last leader whose lineage was compared with the local one and contradicted no committed entry.
+    /// The term of the last leader whose lineage passed the comparison: it contradicted no committed local entry.
     pub(crate) compared_term: Term,
     /// The index at which uncommitted local entries conflict with the leader's log, according to the last comparison.
     pub(crate) conflict: Option<Index>,
-    /// A member that was proven to have forgotten promises, and the last entry of the local log at the time of the
-    /// proof.
+    /// A member that is known to have forgotten promises, and the last local entry when that was discovered.
     pub(crate) forgetful_member: Option<(ReplicaNumber, Position)>,
     /// The term in which this replica last deleted conflicting entries, and the first index that it deleted.
     pub(crate) last_deletion: Option<(Term, Index)>,
     /// The data that this replica may have lost, to be reported to an operator.
     pub(crate) losses: PossibleLosses,
-    /// For each member that has restarted, the promises that were known when its restart was noticed.
+    /// For each member that has restarted, what this replica remembered of its promises when it noticed the restart.
     pub(crate) promises_before_restart: Vec<(ReplicaNumber, MemberPromises)>,
 }
 
 /// The progress of a recall, in which this replica asks the other members what they remember about it.
 #[derive(Clone, Debug)]
 pub(crate) struct RecallState {
-    /// Whether the recall checks the state that was found on disk at startup. If so, the replica briefly sends no votes
-    /// or acknowledgements while it waits for the responses. The only voter of a group skips this check.
+    /// Whether the recall checks the state that was found on disk at startup. If so, the replica briefly withholds
+    /// votes and acknowledgements while it waits for the responses. A group's sole voter skips this check.
     pub(crate) is_startup_check: bool,
     /// The replica's term when the recall began.
     pub(crate) term: Term,
@@ -87,9 +88,9 @@ pub(crate) struct RecallState {
     pub(crate) last: Index,
     /// The members that have responded.
     pub(crate) responders: Vec<ReplicaNumber>,
-    /// The members that may remember promises which this replica made after the recall began.
+    /// The members that may already know of promises that this replica made during the recall.
     pub(crate) contacted: Vec<ReplicaNumber>,
-    /// The age of the replica, in ticks, when it last sent its recall requests.
+    /// When the recall requests were last sent, in ticks since the replica started.
     pub(crate) sent_at_ticks: u32,
 }
 
@@ -157,7 +158,7 @@ impl MemoryState {
         }
     }
 
-    /// Records that `member` has sent a message in the term `answered`.
+    /// Records that `member` has sent a message in the term `answered`, and so has reached that term.
     pub(crate) fn note_term(&mut self, member: ReplicaNumber, answered: Term) {
         if self.detects_rollbacks && self.promises_of_member(member).answered < answered {
             let seen = MemberPromises {
@@ -168,8 +169,7 @@ impl MemoryState {
         }
     }
 
-    /// Records that `member` may learn of new promises of this replica, or of the state of its log. Does nothing
-    /// outside a recall.
+    /// Adds `member` to `RecallState::contacted`. Does nothing outside a recall.
     pub(crate) fn note_contact(&mut self, member: ReplicaNumber) {
         if let Some(recall) = self
             .recall
@@ -190,8 +190,8 @@ impl MemoryState {
         self.is_changed || self.committed != committed
     }
 
-    /// Returns the memory to save, and marks it as saved. The promises of replicas that are no longer members are
-    /// dropped.
+    /// Returns the memory for the caller to save, and marks it as saved. First forgets the promises of replicas that
+    /// are no longer members.
     pub(crate) fn take_for_saving(
         &mut self,
         committed: Position,

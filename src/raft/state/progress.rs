@@ -2,22 +2,16 @@
 //!
 //! The leader replicates to each member in one of three modes:
 //!
-//! ```text
-//!                the logs are proven to match
-//!      Probe ─────────────────────────────────> Replicate
-//!       ^ ^ │                                     │   │
-//!       │ └─┼── rejection, loss, reconnection ────┘   │
-//!       │   └── needs compacted entries ──> Stream <──┘ needs compacted entries
-//!       └────── has received a snapshot ──────┘
-//! ```
+//! * `Probe`, the initial mode: the leader sends one request (a *probe*) at a time, and repeats it after a timeout. It
+//!   switches to `Replicate` once a response proves where the logs match. If the member accepts none of a probe's
+//!   entries, for example because its disk is full, the leader keeps probing with one entry at a time.
+//! * `Replicate`: the leader sends requests without waiting for responses, up to the flow control window. A rejection,
+//!   a lost request or a reconnection leads back to `Probe`.
+//! * `Stream`: the member needs entries that the leader has compacted away. The leader sends no entries until the
+//!   member has received a snapshot, and then returns to `Probe`.
 //!
-//! * `Probe`: the leader sends one request at a time, and repeats it after a timeout. This continues until a response
-//!   proves where the logs match, and that the member accepts entries. A member without free space reports which
-//!   entries it has, and is sent one entry at a time. If a member has received entries but is still writing them, the
-//!   leader probes for the position after them, and an acknowledgement of any of them ends the probing.
-//! * `Replicate`: the leader sends further requests without waiting for responses, up to the flow control window.
-//! * `Stream`: the leader's log no longer has the entries that the member needs. The leader resumes sending entries
-//!   once the member has received a snapshot.
+//! A member with a slow disk may report entries that it has received but not yet written. The next probe then starts
+//! after these entries. An acknowledgement of any of them switches to `Replicate`.
 //!
 //! A *round* is a sequence number that the leader puts in its requests and the member echoes, so that the leader knows
 //! how recent a response is. A *fenced* member has lost data, for example in a disk rollback. It is sent entries, but
@@ -25,9 +19,9 @@
 //!
 //! Invariants:
 //! * `match_index < next_index`.
-//! * `match_index` rises only to an index that an append response has *proved*, which is at most the last index of the
-//!   request. The member's own last index proves nothing, because its log may end in entries of another term. (Copycat,
-//!   a Raft library for Java, wrongly committed entries on that basis.)
+//! * `match_index` rises only to an index that an append response has *proved* to match, which is at most the last
+//!   index of the request. The member's own last index proves nothing, because its log may end in entries of another
+//!   term. (Copycat, a Raft library for Java, wrongly committed entries on that basis.)
 //! * The window limits both the number and the total size of unanswered requests.
 
 use crate::interface::message::Round;
@@ -60,12 +54,13 @@ pub struct MemberProgress {
     pub mode: ReplicationMode,
     /// The number of unanswered append requests.
     pub in_flight_messages: usize,
-    /// The total size of the records in the unanswered requests. Probes count as 0.
+    /// The total size of the entries in the unanswered requests. Requests in `Probe` mode count as 0.
     pub in_flight_bytes: u64,
     /// The time since the member last responded to a new round of heartbeats or appends.
     pub silent: Ticks,
-    /// For how long after hearing from the leader the member refuses to vote for other candidates (leader stickiness),
-    /// except in an election that the leader initiates. `None` if the member has not reported that yet.
+    /// The member's leader stickiness: for how long after hearing from the leader it refuses to vote for another
+    /// candidate. This does not apply to an election that the leader initiates. `None` until the member has reported
+    /// the value.
     pub sticky_ticks: Option<Ticks>,
     /// Whether the member has reported that its state machine is applying entries.
     pub applies: bool,
@@ -89,8 +84,8 @@ enum ModeState {
         waited_ticks: Option<u32>,
         /// Whether the last probe carried entries.
         has_entries: bool,
-        /// Whether the member has reported that it has all entries before `next_index`. Its acknowledgement may still
-        /// be waiting for its disk.
+        /// Whether the member has reported receiving all entries before `next_index`. It may not have written and
+        /// acknowledged them yet.
         has_unacknowledged_entries: bool,
     },
     Replicate {
@@ -124,16 +119,17 @@ pub(crate) struct Progress {
     is_fenced: bool,
     /// Whether the member is passive: a non-voter that the group never waits for.
     pub(crate) is_passive: bool,
-    /// Whether the member has yet to respond on a new connection. Until it does, it is sent only empty probes, because
-    /// it may be about to report that this leader has lost entries.
+    /// Whether the member has yet to respond on a new connection. Its first response may reveal that this leader has
+    /// lost entries, so until then it is sent only probes without entries.
     pub(crate) awaits_first_response: bool,
-    /// The index up to which a fenced member needs the log in order to be readmitted. It is chosen once, and does not
-    /// rise as the log grows.
+    /// The index that a fenced member's log must reach before the member is readmitted. It is chosen once, and does not
+    /// rise as the leader's log grows.
     readmission: Option<Index>,
     send_limit: SendLimit,
 }
 
-/// The fields that append responses and heartbeat responses have in common.
+/// The fields that append responses and heartbeat responses have in common. `MemberProgress` explains `sticky_ticks`
+/// and `applies`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResponseHeader {
     pub(crate) round: Round,
@@ -187,8 +183,8 @@ impl Progress {
         self.readmission
     }
 
-    /// Sets the index up to which a fenced member needs the log. All entries that were committed with the help of its
-    /// lost acknowledgements are at or below `index`.
+    /// Sets the index that a fenced member's log must reach before the member is readmitted. `index` must cover every
+    /// committed entry that the member may have acknowledged and then lost.
     pub(crate) fn set_readmission(&mut self, index: Index) {
         assert!(self.is_fenced, "a member that counts needs no readmission");
         self.readmission = Some(index);
@@ -226,7 +222,7 @@ impl Progress {
         self.silent_ticks
     }
 
-    /// Treats the member as just heard from, because the group resumes its heartbeats after being idle.
+    /// Resets the member's silence timer when an idle group resumes its heartbeats.
     pub(crate) fn on_quiescence_ended(&mut self) {
         self.silent_ticks = 0;
     }
@@ -269,7 +265,7 @@ impl Progress {
         }
     }
 
-    /// Records that a request was sent which ends at index `last` and carries `bytes` of records.
+    /// Records that a request was sent. Its entries end at index `last`, and their total size is `bytes`.
     pub(crate) fn on_sent(&mut self, last: Index, bytes: u64) {
         match &mut self.state {
             ModeState::Probe {
@@ -329,8 +325,7 @@ impl Progress {
             self.send_limit.grow();
         }
         match &mut self.state {
-            // The member did accept the entries of an earlier request. Its disk was only slower than the leader's
-            // timeout.
+            // The member has acknowledged entries of an earlier request. Its disk was merely slow.
             ModeState::Probe {
                 has_unacknowledged_entries: true,
                 ..
@@ -366,8 +361,8 @@ impl Progress {
         self.check();
     }
 
-    /// Records that the member rejected the request that starts after `previous`. The logs match at most up to
-    /// `possible_match`. A delayed rejection of a request that is no longer in flight is ignored.
+    /// Records that the member rejected the request whose `prevLogIndex` is `previous`. The logs match at most up to
+    /// `possible_match`. A stale rejection is ignored.
     pub(crate) fn on_refused(&mut self, previous: Index, possible_match: Index) {
         let next = possible_match.max(self.match_index).next();
         match &mut self.state {
@@ -385,8 +380,8 @@ impl Progress {
     /// Handles a heartbeat response, which reports that the member's log matches the leader's up to `agreed`. These
     /// entries need not be durable yet.
     ///
-    /// If the requests in flight have made no progress for `timeout_ticks`, they or their responses are assumed to be
-    /// lost, and the leader probes again from `agreed`.
+    /// If the requests in flight have made no progress for `timeout_ticks`, the leader assumes that messages were lost.
+    /// It then probes again, starting after `agreed`.
     pub(crate) fn on_heartbeat_response(&mut self, agreed: Index, timeout_ticks: u32) {
         match &mut self.state {
             ModeState::Replicate {
@@ -432,8 +427,9 @@ impl Progress {
     /// Discards the match index after the member has restarted or reconnected. The member must acknowledge its entries
     /// again.
     pub(crate) fn on_member_restart(&mut self) {
-        // Keep the best known starting point for the probe, however often the member restarts. A probe that started
-        // from index 0 would need entries that were compacted away.
+        // The match index is about to become zero, so choose the probe's start first. Starting at the beginning of the
+        // log would need entries that were compacted away. In `Probe` mode, the match index may be zero already because
+        // of an earlier restart.
         let next = match &self.state {
             ModeState::Replicate { .. } => self.match_index.next(),
             ModeState::Probe { .. } | ModeState::Stream => self.next_index,

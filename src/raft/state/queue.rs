@@ -81,7 +81,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Inserts an item after all items for which `before` is true. Those must come first in the queue.
+    /// Inserts `item` after the items for which `before` is true. These items must form a prefix of the queue.
     pub(crate) fn insert_after(&mut self, item: T, before: impl Fn(&T) -> bool) {
         match &mut self.first {
             Some(first) if !before(first) => {
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
     use margay_types::Random;
 
-    /// Whatever is done to it, it does what a list does.
+    /// Each operation has the same effect on the queue as on a plain list.
     #[test]
     fn it_keeps_the_order_of_what_came() {
         let (mut queue, mut list) = (Queue::new(), VecDeque::new());

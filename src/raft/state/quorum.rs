@@ -1,4 +1,5 @@
-//! Computes quorums: the outcome of an election, or the highest index or other value that a majority has reached.
+//! Computes what a quorum has agreed on: the outcome of an election, or the highest value (such as a log index) that a
+//! majority has reached.
 //!
 //! In a joint configuration, the old and the new voters are counted separately, and a quorum needs a majority of each
 //! set (thesis 4.3).
@@ -73,7 +74,8 @@ pub(crate) fn reached_by_majority(each: impl Iterator<Item = u64>) -> u64 {
     }
     let numbers = &mut numbers[..count];
     numbers.sort_unstable();
-    // Of n values in ascending order, n / 2 + 1 are at position (n - 1) / 2 or later, which is a majority.
+    // Of n values in ascending order, those from position (n - 1) / 2 on are the smallest majority. (`mutant::is` below
+    // switches on a deliberate bug, to check that the tests detect it.)
     let at = count.saturating_sub(1) / 2;
     let at = if mutant::is(Mutant::QuorumOfHalf) {
         count.saturating_sub((count / 2).max(1))

@@ -52,14 +52,15 @@ pub(crate) struct Leader {
     pub(crate) round: Round,
     /// Ticks since the latest round started.
     pub(crate) ticks_since_round: u32,
-    /// Whether the latest round was started by an append instead of heartbeats.
+    /// Whether the latest round was started by append requests, which then took the place of heartbeats.
     pub(crate) is_round_of_append: bool,
-    /// For how many more ticks appends may replace heartbeats.
+    /// For how many more ticks append requests may take the place of heartbeats. Sending real heartbeats restarts this
+    /// countdown.
     pub(crate) append_rounds_left_ticks: u32,
     pub(crate) reads: LeaderReads,
     pub(crate) transfer: Option<Transfer>,
-    /// Whether this leader has asked a member to campaign in this term. If so, the member could be elected at any
-    /// moment, without any timeout expiring. The leader can then no longer serve reads under a lease.
+    /// Whether this leader has sent `TimeoutNow` in this term, to transfer its leadership. The receiver could then be
+    /// elected at any moment, so this leader can no longer serve reads under a lease.
     pub(crate) has_sent_timeout_now: bool,
     /// The members that voted for this leader.
     pub(crate) elected_by: Vec<ReplicaNumber>,
@@ -102,6 +103,7 @@ impl Campaign {
         );
     }
 
+    /// Forgets the vote or refusal of `member`.
     pub(crate) fn reset_member(&mut self, member: ReplicaNumber) {
         self.votes.retain(|(number, _)| *number != member);
     }
@@ -153,8 +155,8 @@ impl Leader {
             .map(|(_, progress)| progress)
     }
 
-    /// Updates `members` to have one `Progress` for each member of `configuration` except the leader itself, `own`.
-    /// Remaining members keep their progress.
+    /// Updates `members` to match `configuration`, leaving out the leader itself (`own`). Members that stay keep their
+    /// progress. New members are first sent the entries after `last_index`.
     pub(crate) fn sync_members(
         &mut self,
         configuration: &Configuration,
@@ -200,7 +202,7 @@ pub(crate) struct Transfer {
 }
 
 impl Transfer {
-    /// Returns the transfer after `ticks` more ticks, or `None` if it has timed out. The leader then continues to lead.
+    /// Counts down `ticks`, and returns the updated transfer. Returns `None` if the transfer has timed out.
     pub(crate) fn after(self, ticks: u32) -> Option<Self> {
         let left_ticks = self.left_ticks.saturating_sub(ticks);
         (left_ticks > 0).then_some(Self { left_ticks, ..self })

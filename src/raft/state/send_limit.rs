@@ -1,17 +1,12 @@
 //! Limits how much a leader sends to a member that has recently accepted no entries.
 //!
-//! A member accepts no entries if its disk is full, or if its disk is stalled and its memory is full. Its responses
-//! show that. Occasionally it has space for a few entries. If the leader kept sending at the full rate, it would waste
-//! network and disk bandwidth that other members need.
+//! A member cannot accept entries while its disk is full, or while a stalled disk has filled up its memory. It may
+//! still find space for a few entries now and then. Returning to the full rate each time would waste network and disk
+//! bandwidth that other members need.
 //!
-//! So when the member accepts none of the entries in a probe (a single append that tests the member's log), the limit
-//! drops to one entry. It then grows with each response that acknowledges new entries:
-//!
-//! ```text
-//!   one entry ──accepted──> 4 KiB ──accepted──> 8 KiB ──> ... ──> no limit
-//!       ^                     │                   │                  │
-//!       └─────────────────────┴───────────────────┴── none accepted ─┘
-//! ```
+//! The limit drops to one entry when the member accepts none of the entries in a probe (a single append request that
+//! tests the member's log). It then grows in steps as the member acknowledges new entries: to 4 KiB, 8 KiB, 16 KiB and
+//! so on, until it is lifted.
 
 /// The base of the limit. After `n` steps, the limit is `STEP_BYTES << n`, so the first step leads to 4 KiB.
 const STEP_BYTES: u64 = 2 << 10;

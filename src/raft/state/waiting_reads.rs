@@ -15,7 +15,8 @@ use margay_types::{Index, ReplicaNumber};
 /// Tests: `more_reads_than_a_leader_keeps_are_refused_whoever_asks`, `more_reads_than_a_follower_keeps_are_refused`.
 pub(crate) const READS_WAITING_MAX: usize = 16_384;
 
-/// The origin of a read: either the local caller (`Host`), or a follower that forwarded it.
+/// The origin of a read. `Host` is the local code that drives this replica. `Follower` is a follower that forwarded the
+/// read, with the request number that it chose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Requester {
     Host(ReadId),
@@ -96,7 +97,7 @@ impl LeaderReads {
         mem::take(&mut self.confirming)
     }
 
-    /// Takes back the emptied vector that `end_round` returned, so that later rounds can reuse its allocation.
+    /// Stores `served` so that later rounds can reuse its allocation. It must be the vector from `end_round`, emptied.
     pub(crate) fn reuse(&mut self, served: Vec<Requester>) {
         self.confirming = served;
     }
@@ -106,8 +107,8 @@ impl LeaderReads {
         self.confirming.into_iter().chain(self.arrived)
     }
 
-    /// Drops the reads that `member` forwarded. Called when the member has restarted or reconnected, because a new
-    /// process may reuse the same request numbers.
+    /// Drops the reads that `member` forwarded. Called when the member has restarted or reconnected. A restarted member
+    /// may reuse its request numbers, and would mistake an old response for a new one.
     pub(crate) fn forget(&mut self, member: ReplicaNumber) {
         let is_other = |requester: &Requester| match requester {
             Requester::Host(_) => true,

@@ -1,12 +1,12 @@
-//! Describes what recovery (the reading of the log at startup) found on disk, so that a [`super::log::Log`] can
-//! continue after a restart.
+//! Describes what recovery found on disk, so that a [`super::log::Log`] can continue after a restart. *Recovery* is the
+//! reading of the log at startup.
 //!
-//! A shard has one log for all its Raft groups. The log is a series of *batches*, each written by one durable write and
-//! numbered by its *sequence*. The batches are stored in files of a fixed size, the *segments*. A segment's file can be
-//! reused, and its *generation* counts the uses.
+//! A shard (one thread of a node) has one log for all its Raft groups. The log is a series of *batches*. Each batch is
+//! one durable write, and is numbered by its *sequence*. Batches are stored in files of a fixed size, the *segments*. A
+//! segment's file can be reused, and its *generation* counts the uses.
 //!
-//! Recovery ends by writing the *restart batch*, which records where the log ended before this start. That batch is
-//! already durable when these contents are handed to the log.
+//! Recovery ends by writing the *restart batch*, which records where the log ended before the restart. The restart
+//! batch is already durable when the `Log` receives the `LogContents`.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::SegmentEntry;
@@ -29,19 +29,19 @@ pub struct LiveSegment<F> {
     pub file: F,
     /// The sequence of the first batch in the segment.
     pub first_sequence: u64,
-    /// The sequence of the last batch in the segment that is part of the log.
+    /// The sequence of the segment's last batch. Any batches that recovery discarded do not count.
     pub last_sequence: u64,
     /// The hash of the header of the batch `last_sequence`.
     pub last_hash: HeaderHash,
-    /// Whether a damaged replica may need records in this segment for its repair. While this is set, the segment is not
-    /// freed. `Log::release_held_segments` clears it.
+    /// Whether the segment must not be freed, because the repair of a damaged replica may need its records.
+    /// `Log::release_held_segments` clears this flag.
     pub is_held: bool,
-    /// Whether a record in this segment, such as a truncation, cancels records in older segments. If so, this segment
-    /// is freed only after the older ones, because the cancelled records would otherwise reappear at the next recovery.
+    /// Whether a record in this segment, such as a truncation, cancels records in older segments. Such a segment is
+    /// freed only after the older ones. Otherwise the cancelled records would reappear at the next recovery.
     pub has_cancellations: bool,
 }
 
-/// A spare segment: a preallocated file that the log's manifest lists, but that holds no batches of the log.
+/// A preallocated file that is ready for new batches. The log's manifest (its list of segments) already includes it.
 #[derive(Clone, Debug)]
 pub struct SpareSegment<F> {
     /// The number of the file, and the generation that the file will have when the log writes to it.
@@ -65,8 +65,9 @@ pub struct RecordAddress {
 
 /// The location of a replica's newest checkpoint (snapshot) in the log.
 ///
-/// A checkpoint is stored as *chunk* records with the data, followed by a *pointer* record that completes it. Until a
-/// replica has such a checkpoint, its `created` record, which describes the initial state, serves as its checkpoint.
+/// A checkpoint is stored as *chunk* records with the data, followed by a *pointer* record that completes the
+/// checkpoint. A new replica has no such records yet. Its checkpoint is its `created` record, which describes the
+/// initial state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredCheckpoint {
     /// The content of the pointer record. `None` while the `created` record is the checkpoint.
@@ -92,8 +93,8 @@ pub struct ReplicaIdentity {
     pub incarnation: Incarnation,
     /// The number of the replica in its group.
     pub replica: ReplicaNumber,
-    /// A number that changes when an operator forces the group to continue without its quorum. It is 0 before the first
-    /// such *forced recovery*, which is unrelated to the recovery of the log at startup.
+    /// A number that changes when an operator forces the group to continue without its quorum. It is 0 until then. It
+    /// has nothing to do with the recovery of the log at startup.
     pub recovery_number: u32,
 }
 
@@ -106,23 +107,23 @@ pub struct GroupContents {
     pub identity: ReplicaIdentity,
     /// The replica's persistent Raft state, such as its term and vote.
     pub hard_state: HardState,
-    /// What this replica remembers of the other members' terms and acknowledged entries, encoded by the `raft` crate.
-    /// It is used to detect a member whose disk was rolled back.
+    /// The terms and acknowledged entries of the other members, as this replica last recorded them. They are used to
+    /// detect a member whose disk was rolled back. The `raft` crate defines the encoding.
     pub recollections: Vec<u8>,
     /// The term and index of the last entry, or of the checkpoint if there are no entries after it.
     pub last: Position,
     /// The term and index of the last entry that the log has discarded because a checkpoint covers it. All later
     /// entries are in the log.
     pub floor: Position,
-    /// The indexes of the replica's membership configurations, in ascending order. The first is the configuration that
-    /// is in force at the checkpoint.
+    /// The log indexes of the replica's membership configurations, in ascending order. The first one belongs to the
+    /// configuration that is in force at the checkpoint.
     pub configurations: Vec<Index>,
     /// The newest checkpoint of the replica.
     pub checkpoint: StoredCheckpoint,
-    /// The locations of the consecutive entries that end at `last`.
+    /// The locations of the replica's newest entries. They are consecutive, and end at `last`.
     pub(crate) tail: TailIndex,
-    /// The locations of the *kept* entries: entries that the state machine may refer to as part of its state. They stay
-    /// on disk even after a checkpoint covers their index.
+    /// The locations of the entries that the state machine may *keep* as part of its state. Kept entries stay on disk
+    /// even after a checkpoint covers their index.
     pub(crate) kept: KeptAddresses,
 }
 
@@ -137,25 +138,25 @@ pub struct LogContents<D: Disk> {
     pub segment_bytes: u64,
     /// The files of the log's manifest, which lists the segments.
     pub manifest: ManifestFiles<D>,
-    /// The number that this run of the process writes into its batches. It is greater than that of every batch that
-    /// recovery found.
+    /// The number that identifies this run of the process in the batches that it writes. It is greater than the epoch
+    /// of every batch that recovery found.
     pub recovery_epoch: u64,
-    /// The description of the restart batch, to be included in the next *witness*. A witness is a record by which a
-    /// later batch confirms that earlier batches became durable.
+    /// The description of the restart batch, for the next *witness*. A witness is a record by which a later batch
+    /// confirms that earlier batches became durable.
     pub restart: WitnessItem,
-    /// The sequence of the last batch that a later durable batch confirms as durable. The restart batch confirms all
-    /// batches before it.
+    /// The sequence of the last batch whose durability is confirmed by a later durable batch. After a recovery, this is
+    /// the batch just before the restart batch.
     pub covered_sequence: u64,
     /// The segments that hold batches, oldest first. The restart batch is the last batch of the last segment.
     pub segments: Vec<LiveSegment<D::File>>,
     /// The spare segments, in which the log can continue.
     pub spares: Vec<SpareSegment<D::File>>,
-    /// The *lost* segments: those that are missing or unreadable, or whose batches are all lost. They are not reused,
-    /// and the manifest keeps listing them until `Log::release_held_segments` is called. The segments with
-    /// `LiveSegment::is_held` are in `segments`, not here.
+    /// The *lost* segments: their files are missing or unreadable, or all their batches are lost. They are not reused.
+    /// The manifest keeps listing them until `Log::release_held_segments` is called.
     pub held: Vec<SegmentEntry>,
-    /// Whether a segment was lost and nothing shows which batches it held. If so, segments are freed oldest first,
-    /// because the next recovery could mistake a freed segment for a lost one.
+    /// Whether a segment is lost and it is unknown which batches it held. The log then frees segments oldest first.
+    /// Freeing one out of order would leave a gap in the sequences, which the next recovery could mistake for the lost
+    /// batches.
     pub has_unidentified_loss: bool,
     /// The replicas in this log, sorted by group. Damaged replicas are left out.
     pub groups: Vec<GroupContents>,

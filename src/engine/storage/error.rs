@@ -1,7 +1,8 @@
 //! Defines the errors of storage.
 //!
-//! Most errors locate a problem in the log. A log is a series of *batches*, each written by one durable write and
-//! numbered by its *sequence*. The batches contain records, and are stored in numbered files, the *segments*.
+//! Most errors locate a problem in the log. A log is a series of *batches* of records. Each batch is one durable write,
+//! and is numbered by its *sequence*. Batches are stored in numbered files, the *segments*. A *manifest* is a metadata
+//! file that is stored in two copies.
 
 use crate::storage::format::manifest_header::ManifestError;
 use crate::storage::format::record::RecordError;
@@ -14,8 +15,8 @@ use std::sync::Arc;
 /// The reason why a storage operation failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StorageError {
-    /// A durable write failed or was short. Its data may or may not be on the disk. Nothing more is written to this log
-    /// until the process restarts, and the shard stops. Restart the node when the device works again.
+    /// The write of a batch failed or was short. Its data may or may not be on the disk. The log accepts no more
+    /// writes, and the thread that owns it (the shard) stops. Restart the node when the device works again.
     #[error(
         "write of batch {sequence} to segment {segment} at offset {offset_bytes} failed: {cause}"
     )]
@@ -29,9 +30,10 @@ pub enum StorageError {
         /// The error from the device.
         cause: Arc<io::Error>,
     },
-    /// A file operation failed at startup or in background work. If it was a sync or a change of a manifest (see
-    /// `Manifest`), the change may or may not be durable. After any other operation, a running log continues as if that
-    /// operation had not been attempted.
+    /// A file operation failed at startup or in background work.
+    ///
+    /// After a failed sync or a failed update of a manifest, it is unknown whether the data is durable. After any other
+    /// failed operation, a running log continues as if the operation had not been attempted.
     #[error("cannot {action} {}: {cause}", path.display())]
     Io {
         /// The operation that failed.
@@ -41,17 +43,17 @@ pub enum StorageError {
         /// The error from the device.
         cause: Arc<io::Error>,
     },
-    /// There is no buffer or no preallocated segment left for a write that cannot be postponed. The caller should have
-    /// checked with [`super::log::Log::make_space`] first. The shard stops without acknowledging the write. Free disk
-    /// space and restart.
+    /// A write cannot be postponed, but the log has no buffer or no preallocated segment left for it. The shard stops
+    /// without acknowledging the write. Free disk space and restart the node.
+    ///
+    /// Callers avoid this error by checking with [`super::log::Log::make_space`] before they append.
     #[error("no space left for a write that cannot be postponed")]
     OutOfSpace,
-    /// A manifest (a metadata file that is stored in two copies) cannot be used, and was left unchanged. If a newer
-    /// version of Margay wrote it, run that version. If both copies are damaged, keep the directory and leave the node
-    /// down.
+    /// A manifest cannot be used. Its files were left unchanged. If a newer version of Margay wrote the manifest, run
+    /// that version. If both copies are damaged, do not restart the node, and do not delete its directory.
     #[error("manifest of {}: {cause}", directory.display())]
     Manifest {
-        /// The directory of the copies.
+        /// The directory that holds the manifest's two copies.
         directory: PathBuf,
         /// Why the manifest cannot be used.
         cause: ManifestError,
@@ -82,7 +84,7 @@ pub enum StorageError {
         /// Why the record cannot be used.
         cause: RecordError,
     },
-    /// The device cannot read a part of a segment. Treat this as damage.
+    /// The device cannot read a part of a segment. The segment counts as damaged, unless `is_cancelled` is true.
     #[error("cannot read segment {segment} at offset {offset_bytes}: {cause}")]
     Unreadable {
         /// Number of the segment.
@@ -92,7 +94,8 @@ pub enum StorageError {
         /// The error from the device.
         cause: Arc<io::Error>,
     },
-    /// The log's in-memory index points to a location that holds a different record. Treat this as damage.
+    /// The log's in-memory index gives a location for the entry, but a different record is stored there. The segment
+    /// counts as damaged.
     #[error("entry {index} of group {group} is not in segment {segment} at offset {offset_bytes}")]
     Misplaced {
         /// The group of the entry.
@@ -126,8 +129,8 @@ impl StorageError {
         }
     }
 
-    /// Returns the segment's number if this error means that a segment's data cannot be read back as it was written.
-    /// That includes a segment header of a newer format.
+    /// Returns the number of the segment that this error shows to be damaged, if any. A segment whose header has a
+    /// newer format also counts as damaged.
     #[must_use]
     pub fn damaged_segment(&self) -> Option<u32> {
         match self {
@@ -143,8 +146,8 @@ impl StorageError {
         }
     }
 
-    /// Returns whether the operation failed only because the node is shutting down, and so starts no more disk
-    /// operations.
+    /// Returns whether the operation was cancelled because the node is shutting down. Such an error does not indicate a
+    /// fault of the disk.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         match self {

@@ -1,9 +1,13 @@
 //! Reads and writes manifests, the small files that are needed to find everything else in a data directory. A node has
-//! a manifest, and so does each of its logs. The table of the cluster's nodes is stored in the same way.
+//! a manifest, and so does each of its logs. The table of the cluster's nodes is stored as a third kind of manifest.
 //!
-//! A manifest must survive a crash during an update. It must also be writable on a full disk, because a log updates its
-//! manifest to free space. So each manifest is stored in two files, its *copies*, which are overwritten in place. The
-//! files of a node's or a log's manifest have their largest size from the start.
+//! A manifest must survive a crash during an update, so it is stored in two files, its *copies*. An update writes and
+//! syncs one copy, and then writes and syncs the other. Nothing may depend on the update until both are synced.
+//!
+//! A log updates its manifest to free space, which must work on a full disk. So the copies are overwritten in place,
+//! and those of a node or a log are created at their maximum size.
+//!
+//! Each copy has a header of 32 bytes, followed by the body:
 //!
 //! ```text
 //!  0             8        12       14       16               24       28      32
@@ -13,15 +17,14 @@
 //!  └─────────────┴────────┴────────┴────────┴────────────────┴────────┴───────┴──────┴──────┘
 //! ```
 //!
-//! A change is written to one copy and synced, and then to the other copy and synced. Only after that may anything
-//! depend on the change.
-//!
 //! A copy is *intact* if its checksum is correct. The checksum covers the bytes from `format` to the end of the body,
 //! and the bytes after the body are ignored. The *current* copy is the intact copy with the greater counter.
 //!
-//! The header is the same in every format, so an older version of Margay recognises a newer file, and refuses it with a
-//! clear error. The format number of a node's manifest also stands for the kinds of records in the logs. It is raised
-//! just before the first record of a new kind is written. Until then, an older version can still open the directory.
+//! `format` is a version number. The header has the same layout in every format, so an older version of Margay
+//! recognises a newer file, and refuses it with a clear error.
+//!
+//! The format of a node's manifest also protects the logs. It is raised just before the first log record of a new kind
+//! is written. Until then, an older version can still open the directory.
 
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::{Disk, OpenMode};
@@ -60,7 +63,7 @@ pub enum ManifestKind {
 }
 
 impl ManifestKind {
-    /// Returns the greatest size in bytes of a file of this kind, which is aligned for direct I/O. The files of a
+    /// Returns the maximum size in bytes of a file of this kind. The size is aligned for direct I/O. The files of a
     /// node's or a log's manifest always have this size.
     #[must_use]
     pub const fn file_bytes(self) -> usize {
@@ -263,10 +266,11 @@ pub(super) fn paths(directory: &Path, kind: ManifestKind) -> [PathBuf; 2] {
     names.map(|name| directory.join(name))
 }
 
-/// Chooses the current copy of a manifest: of the intact copies, the one with the greater counter.
+/// Chooses the current copy of a manifest, which is the intact copy with the greater counter.
 ///
 /// # Errors
-/// Fails if either copy has a newer format. Otherwise returns the error of the first copy if neither is usable.
+/// Returns `Newer` if either copy has a newer format. If both copies are unusable for other reasons, returns the error
+/// of `first`.
 pub fn choose(
     first: Result<ManifestCopy, ManifestError>,
     second: Result<ManifestCopy, ManifestError>,
@@ -302,8 +306,8 @@ pub struct ManifestFiles<D: Disk> {
     kind: ManifestKind,
     format: u16,
     counter: u64,
-    /// Whether an update may write only the used prefix of each file. This is set only for a log's manifest, once this
-    /// handle has written both files at their full size. The other kinds always write the whole file.
+    /// Whether this handle has already written both files at their full size, so that an update can skip the padding
+    /// after the body. Set only for a log's manifest.
     has_full_size: bool,
 }
 
@@ -373,7 +377,7 @@ impl<D: Disk> ManifestFiles<D> {
         if !chosen.copies_agree {
             files.create_missing_files().await?;
             // Overwrite the damaged or outdated copy first. A crash during that write then leaves the current copy
-            // intact. (`before` is the content of the first file.)
+            // intact.
             let mut paths = paths(directory, kind);
             if before == Ok(chosen.copy.clone()) {
                 paths.reverse();
@@ -384,8 +388,9 @@ impl<D: Disk> ManifestFiles<D> {
         Ok((files, chosen.copy.body))
     }
 
-    /// Reads a manifest that need not exist, without changing any file. Returns the handle and the current copy, which
-    /// is `None` if neither copy is usable. The handle writes format 1, whichever format was found.
+    /// Reads a manifest that need not exist, without changing any file. Returns a handle and the current copy. The copy
+    /// is `None` if neither file is usable. The handle writes later updates in format 1, regardless of the format on
+    /// disk.
     ///
     /// # Errors
     /// Fails if a copy has a newer format, or a file exists but cannot be opened.
@@ -413,8 +418,8 @@ impl<D: Disk> ManifestFiles<D> {
         Ok((files, chosen))
     }
 
-    /// Replaces the body in both copies, and repairs the files on the way. Unlike [`Self::replace`], this also works if
-    /// the files are missing or torn, so the call may be repeated after a failure.
+    /// Replaces the body in both copies. Unlike [`Self::replace`], this also works if the files are missing or torn, so
+    /// the call may be repeated after a failure.
     ///
     /// # Errors
     /// Fails if the disk fails or is full. The manifest then has either the old body or the new one.
@@ -429,7 +434,7 @@ impl<D: Disk> ManifestFiles<D> {
         self.sync_directory().await
     }
 
-    /// Creates the files that do not exist, which happens when a creation was interrupted.
+    /// Creates an empty file for each missing copy. An interrupted `create` can leave a copy missing.
     async fn create_missing_files(&self) -> Result<(), StorageError> {
         for path in paths(&self.directory, self.kind) {
             match self.disk.open(&path, OpenMode::New).await {
@@ -458,6 +463,7 @@ impl<D: Disk> ManifestFiles<D> {
         self.replace_in(&paths, body).await
     }
 
+    /// Increments the counter, and durably writes `body` to each of `paths`, in the given order.
     async fn replace_in(&mut self, paths: &[PathBuf], body: Vec<u8>) -> Result<(), StorageError> {
         self.counter += 1;
         let used_bytes = MANIFEST_HEADER_BYTES + body.len();

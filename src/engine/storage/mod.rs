@@ -1,32 +1,37 @@
-//! Stores the replicas of a shard (one core of a node) on disk.
+//! Stores Raft replicas on disk.
 //!
-//! A durable write costs nearly the same for one record as for many, so all Raft groups of a shard share one log. The
-//! log is the only store for replicas: entries, votes and checkpoints (snapshots) are all records in it. It is written
-//! in *batches*, each of which is one durable write, into files of a fixed size, the *segments*. The only other files
-//! of this module are the *manifests*, small metadata files that are each stored twice:
+//! A node runs one *shard* per core. A durable write costs nearly the same for one record as for many, so all Raft
+//! groups of a shard share one log. Entries, votes and checkpoints (snapshots) are all records in that log.
+//!
+//! The log is written in *batches*, each of which is one durable write. Batches are stored in files of a fixed size,
+//! the *segments*. Small metadata files, the *manifests*, are each stored twice:
 //!
 //! ```text
 //!  <data>/manifest.{a,b}              the identity of the node, and the list of its logs
 //!  <data>/nodes.{a,b}                 the table of the cluster's nodes
 //!  <data>/log-<id>/manifest.{a,b}     the list of the log's segments
-//!  <data>/log-<id>/<number>.segment   header · batch · batch · ...
-//!                                              └─ header · records · directory · witness · padding
+//!  <data>/log-<id>/<number>.segment   a header, followed by batches
 //! ```
 //!
-//! A batch's *directory* lists its records. Its *witness* confirms that earlier batches became durable, so that
-//! recovery can distinguish a torn write from later damage.
+//! A batch consists of a header, records, a directory, an optional witness, and padding. The *directory* lists the
+//! records. The *witness* confirms that earlier batches became durable, so that recovery can distinguish a torn write
+//! from later damage.
 //!
 //! The modules, in a good order for reading:
 //!
-//! * `format` defines the bytes, `device` is the interface to the disk, and `manifest` updates the manifests.
-//! * `log` is the interface that a shard appends to, configured by `options`. It collects records in `batches`, indexes
-//!   and caches them in `memory`, and gets new files from `segments`.
-//! * `recovery` reads the log at startup, and passes the result to `log` as the types in `contents`.
+//! * `format` defines the layout of the bytes on disk.
+//! * `device` is the interface to the disk.
+//! * `manifest` reads and updates the manifests.
+//! * `log` is the interface that a shard appends to, and `options` holds its settings.
+//! * `batches` collects records into batches.
+//! * `memory` has the in-memory indexes and the cache.
+//! * `segments` provides new segment files.
+//! * `recovery` reads the log at startup, and `contents` defines the result that it passes to `log`.
 //!
 //! The storage layer keeps these invariants:
 //!
 //! * A batch is reported as durable only after all earlier batches are durable.
-//! * After a failed write of a batch, nothing more is written to that log until the process restarts.
+//! * After a failed write of a batch, that log submits no further batch until the process restarts.
 
 mod batches;
 pub mod contents;

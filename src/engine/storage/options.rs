@@ -1,7 +1,7 @@
-//! Defines the sizes and limits of a log. Tests and simulations use smaller values than the defaults.
+//! Defines the sizes and limits of a log. All Raft groups of a *shard* (one core of a node) share one log.
 //!
-//! A log is written in *batches*, each of which is one durable write, into files of a fixed size, the *segments*.
-//! Besides its records, a batch contains:
+//! A log is written in *batches*, each of which is one durable write. Batches are stored in files of a fixed size, the
+//! *segments*. Besides its records, a batch contains:
 //!
 //! * A *directory*, which lists the records. Each element of the directory describes a *run* of adjacent records.
 //! * Optionally a *witness*, a record that confirms that earlier batches became durable. It holds copies of their
@@ -34,24 +34,25 @@ pub struct LogOptions {
     pub retained_bytes: usize,
     /// How many durable writes may be in progress at once.
     pub writes_in_flight: usize,
-    /// The minimum time between the starts of two durable writes. The shard's `WritePacer` enforces it, and makes
-    /// exceptions, such as for full batches and votes.
+    /// The minimum time between the starts of two durable writes. The shard's `WritePacer` enforces it. Some writes are
+    /// exempt, such as full batches and votes.
     pub write_interval_ns: u64,
-    /// The number of preallocated (spare) segments to keep ready. This excludes the *reserve*, a further spare that is
-    /// set aside for votes and checkpoints on a full disk.
+    /// The number of *spares* (preallocated, empty segments) to keep ready. The log also keeps one more empty segment,
+    /// the *reserve*, so that it can still write votes and checkpoints (snapshots) on a full disk.
     pub spares: usize,
-    /// Whether the log keeps extra spares, beyond `spares` and the reserve, for the next checkpoints (snapshots) of its
-    /// groups. This applies only if the checkpoints together need more than half a segment. Commands are then refused
-    /// before they would use up the extra spares.
+    /// Whether the log sets aside extra spares for the next checkpoints of its groups. It does so only if these
+    /// checkpoints together need more than half a segment. When the disk fills up, clients' commands are refused before
+    /// they would use the extra spares.
     pub reserves_checkpoints: bool,
     /// The most segments that the log may have, including spares and the reserve.
     pub segments_max: usize,
-    /// How long the log must be idle before it writes a witness, a record that confirms its last batches. The shard
-    /// always passes one tick (10 ms) to `Log::on_idle` as the idle time, so a setting above 10 ms turns these writes
-    /// off.
+    /// How long the log must be idle before it writes a witness to confirm its last batches.
+    ///
+    /// A value above 10 ms disables these writes, because the shard always reports an idle time of exactly 10 ms to
+    /// `Log::on_idle`.
     pub witness_idle: Duration,
-    /// The pause after each write while a spare segment is filled with zeros. Unneeded segments are deleted piece by
-    /// piece, with pauses that are derived from this one.
+    /// The pause after each write while a spare is filled with zeros. It also scales the pauses between the steps in
+    /// which an unneeded segment is deleted.
     pub fill_pause: Duration,
 }
 
@@ -97,8 +98,8 @@ impl LogOptions {
     /// Returns these options adapted to a log whose segments have `segment_bytes`. The limits for batches and records
     /// are lowered as far as needed to fit into a segment.
     ///
-    /// The shard does not check records against the lowered limit. If it appends a record that is too large for a
-    /// batch, the log panics.
+    /// Beware that the shard does not check records against the lowered `record_bytes_max`. Appending a record that
+    /// does not fit into a batch makes the log panic.
     #[must_use]
     pub fn fitted_to(self, segment_bytes: u64) -> Self {
         let space = usize::try_from(segment_bytes).unwrap_or(usize::MAX);
@@ -117,8 +118,8 @@ impl LogOptions {
         }
     }
 
-    /// Returns the greatest number of runs in one directory, which limits the directory to 1/64 of the largest batch. A
-    /// batch is closed when its directory is full.
+    /// Returns the maximum number of runs in one directory. This limits the directory to 1/64 of the largest batch. A
+    /// batch accepts no more records once its directory is full.
     #[must_use]
     pub fn runs_max(&self) -> usize {
         let bytes = (self.batch_bytes_max / DIRECTORY_DIVISOR).min(limits::DIRECTORY_BYTES_MAX);
@@ -213,7 +214,7 @@ pub struct Sequence(pub u64);
 /// Says whether the log sends a notification when a record becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
-    /// The log reports the write to the Raft core of the record's group, under this id.
+    /// The log reports the write to the Raft state machine (the *core*) of the record's group, under this id.
     Core(WriteId),
     /// The log reports nothing. The caller can still poll the sequence up to which the log is durable.
     Nobody,

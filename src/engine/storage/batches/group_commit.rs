@@ -1,21 +1,18 @@
-//! Tracks a log's writes in flight, which batches are durable, and what the next witness must contain.
+//! Tracks the writes that a log has in flight, and which of its batches are durable.
 //!
-//! A synchronous write costs nearly the same for one record as for a thousand. So only a few writes are in flight at a
-//! time, each in a *write slot*. The records that arrive meanwhile form the next batch. This needs no timer, although
-//! the shard's `write_pacer` may delay a write further:
+//! A *batch* holds the records of one disk write, and is identified by its *sequence* number. A synchronous write costs
+//! nearly the same for one record as for a thousand. So only a few writes are in flight at a time, each in a *write
+//! slot*. Records that arrive while all slots are taken form the next batch. This batching needs no timer, although the
+//! shard's `write_pacer` may delay a write further.
 //!
-//! ```text
-//!     appends   a b c   d e f g   h
-//!     writes    [ a ]   [b c]  [d e f g] ...     one write in flight; the next takes the records that waited
-//! ```
-//!
-//! A *witness* is a record that describes earlier batches which have become durable. It lets recovery distinguish a
-//! torn write from a durable batch that was damaged later. A batch is *covered* once a witness for it is durable.
+//! A batch may carry a *witness*: a record with one *item* for each earlier batch that has become durable since the
+//! previous witness. Witnesses let recovery distinguish a torn write from a durable batch that was damaged later. A
+//! batch is *covered* once the witness that lists it is durable too.
 //!
 //! Invariants:
-//! * Writes start in the order of their batches' sequence numbers. They may complete in any order.
-//! * Durable batches form a contiguous prefix. A batch is reported only after all earlier writes have completed.
-//! * The log may free the data that a batch makes obsolete only once that batch is covered.
+//! * Writes start in the order of their sequences. They may complete in any order.
+//! * A batch counts as durable only after its own write and all earlier writes have completed.
+//! * If a batch makes older data obsolete, the log may free that data only once the batch is covered.
 //! * A failed or short write is not retried, and the log writes nothing after it.
 
 use crate::limits::WITNESSED_BATCHES_MAX;
@@ -30,7 +27,7 @@ use std::collections::VecDeque;
 pub(crate) enum WriteKind {
     /// The batch contains records.
     Ordinary,
-    /// The batch contains only a witness. It is written because the shard is idle.
+    /// The batch is written only for the sake of its witness, because the log is idle.
     IdleWitness,
 }
 
@@ -38,10 +35,12 @@ pub(crate) enum WriteKind {
 #[derive(Debug)]
 struct InFlightWrite {
     kind: WriteKind,
-    /// The description of this batch that a later witness will contain.
+    /// The item that a later witness will contain for this batch.
     item: WitnessItem,
-    /// The last batch that was durable when this write started. This batch covers all batches up to that one.
+    /// The sequence of the last batch that was durable when this write started. Once this batch is durable, all batches
+    /// up to that sequence are covered.
     durable_at_submit: u64,
+    /// The writes of Raft groups that are durable once this batch is durable.
     groups: Vec<(GroupId, WriteId)>,
     is_completed: bool,
 }
@@ -49,24 +48,27 @@ struct InFlightWrite {
 /// A batch that has become durable. All earlier batches are durable too.
 #[derive(Debug)]
 pub(crate) struct DurableBatch {
-    /// The groups' writes that this batch made durable.
+    /// The writes of Raft groups that became durable with this batch.
     pub(crate) groups: Vec<(GroupId, WriteId)>,
 }
 
 /// The writes in flight of one log, and how far its batches are durable and covered.
 #[derive(Debug)]
 pub(crate) struct GroupCommit {
+    /// The number of write slots.
     writes_max: usize,
     in_flight: VecDeque<InFlightWrite>,
+    /// The sequence of the last durable batch.
     durable: u64,
+    /// The sequence of the last covered batch.
     covered: u64,
-    /// The durable batches that no submitted witness describes yet.
+    /// The durable batches that the next witness must list.
     unwitnessed: Vec<(WriteKind, WitnessItem)>,
 }
 
 impl GroupCommit {
-    /// Creates the state after a restart. The batch `restart`, which recovery wrote, is durable. All batches up to
-    /// `covered` are covered.
+    /// Creates the state after a restart. `restart` describes the batch that recovery wrote, which is already durable.
+    /// All batches up to the sequence `covered` are covered.
     pub(crate) fn new(writes_max: usize, restart: WitnessItem, covered: u64) -> Self {
         assert!(
             covered < restart.sequence,
@@ -111,14 +113,14 @@ impl GroupCommit {
         self.in_flight.back().map(|write| write.item.sequence)
     }
 
-    /// Returns whether there is a durable batch with records that no witness describes yet.
+    /// Returns whether a durable `Ordinary` batch is not listed in any witness yet.
     pub(crate) fn needs_witness(&self) -> bool {
         self.unwitnessed
             .iter()
             .any(|(kind, _)| *kind == WriteKind::Ordinary)
     }
 
-    /// Returns an upper bound on the bytes of witness items that are needed for the batches submitted so far.
+    /// Returns an upper bound on the size of the next witness's items. Batches in flight count as if they were durable.
     pub(crate) fn witness_bytes_max(&self) -> usize {
         let unwitnessed = self
             .unwitnessed
@@ -147,7 +149,7 @@ impl GroupCommit {
         })
     }
 
-    /// Records that the write of the batch `item` has started. `groups` lists the groups' writes to report when the
+    /// Records that the write of the batch described by `item` has started. `on_completed` returns `groups` once the
     /// batch is durable.
     pub(crate) fn on_submitted(
         &mut self,

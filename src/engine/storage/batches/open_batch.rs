@@ -1,21 +1,23 @@
 //! Assembles a batch in memory, and seals it for writing. A batch holds the records that one disk write makes durable.
-//! Batches are stored in the log's files, the *segments*.
+//! Batches are numbered by their *sequence*, and stored in the log's files, the *segments*.
 //!
-//! The leader sends entries to its followers before they are written. So a record can be lent (shared without a copy)
-//! as soon as it is appended. The other parts of the batch are added last, when the batch is *sealed*:
+//! A leader sends entries to its followers before the entries are on disk. So a batch is built in a `Block`, an
+//! append-only buffer that can *lend* each record (share it without a copy) as soon as it is appended. The other parts
+//! of the batch are added last, when the batch is *sealed*:
 //!
 //! * The *header* contains the hash of the previous batch's header.
-//! * The *directory* lists the records in *runs*. Consecutive entries of one group and term can share a run. Any other
-//!   record has its own.
-//! * The *witness* describes the earlier batches that have become durable in the meantime.
+//! * The *directory* lists the records, grouped into *runs*. Consecutive entries of one Raft group and term can share a
+//!   run. Any other record has a run of its own.
+//! * The *witness* is a record that lists earlier batches which have become durable.
+//!
+//! A sealed batch has this layout. The first batch of a segment is written together with the segment's header.
 //!
 //! ```text
-//!  ┌ segment header ┐┌ header ┐┌ record ┐┌ record ┐ ...      open: the headers are still missing
-//!  ┌ segment header ┐┌ header ┐┌ record ┐┌ record ┐┌ directory ┐┌ witness ┐┌ padding ┐   sealed
+//!  [segment header] | header | records ... | directory | witness | padding
 //! ```
 //!
-//! An open batch reserves space for its directory and for the largest witness that it may have to carry, so that these
-//! fit when it is sealed. Recovery uses the same code to build the first batch after a restart.
+//! An open batch reserves space for its directory, and for the largest witness that it may have to carry. Recovery also
+//! uses this module, to build the first batch after a restart.
 
 use crate::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
 use crate::storage::device::block::{Block, Slice};
@@ -28,7 +30,7 @@ use crate::storage::format::record::{RecordFields, RecordView};
 use crate::storage::format::segment::SegmentHeader;
 use crate::storage::format::witness::{Witness, WitnessItem};
 
-/// Marks the end of a linked list of runs.
+/// The value in `next_runs` for a run that has no successor.
 pub(crate) const NO_RUN: u32 = u32::MAX;
 
 /// The bytes that precede a batch in the same disk write.
@@ -68,24 +70,26 @@ pub struct SealContext {
     pub durable_sequence: u64,
     /// Hash of the previous batch's header.
     pub previous: HeaderHash,
-    /// The exact size that the batch must have. Set if the offset of the next batch has already been fixed.
+    /// The exact size that the sealed batch must have, if the offset of the next batch is already fixed. With `None`,
+    /// the batch is padded to the next multiple of `WRITE_UNIT_BYTES`.
     pub length: Option<usize>,
 }
 
 /// A complete batch, ready to be written.
 #[derive(Clone, Debug)]
 pub struct SealedBatch {
-    /// The bytes of the write. They start with the segment's header if this is the first batch of its segment.
+    /// The bytes to write to disk: the batch, preceded by the segment's header if this is the segment's first batch.
     pub write: Slice,
     /// Offset in the segment at which the write starts.
     pub write_offset: u64,
-    /// The bytes of the batch alone.
+    /// The bytes of the batch, without the segment's header.
     pub bytes: Slice,
-    /// The description of this batch for a later witness. It includes the header hash to which the next batch chains.
+    /// The item that a later witness will contain for this batch. It includes the hash of this batch's header, which
+    /// the next batch needs.
     pub item: WitnessItem,
     /// The runs of the batch, in order of their offsets.
     pub runs: Vec<Run>,
-    /// For each run, the number of the next run with entries of the same group and term, or [`NO_RUN`].
+    /// For each run, the index in `runs` of the next run with entries of the same group and term, or [`NO_RUN`].
     pub(crate) next_runs: Vec<u32>,
 }
 
@@ -96,7 +100,7 @@ pub(crate) struct AppendedRecord {
     pub(crate) offset: u32,
     /// Size of the record in bytes.
     pub(crate) bytes: u32,
-    /// Number of the run that contains the record.
+    /// The index, in the batch's list of runs, of the run that contains the record.
     pub(crate) run: u32,
 }
 
@@ -113,17 +117,19 @@ pub struct OpenBatch {
     witness_bytes_max: usize,
     runs_max: usize,
     runs: Vec<Run>,
-    /// For each run, its successor as set by `link_runs`, or `NO_RUN`.
+    /// For each run, the index of its successor as set by `link_runs`, or `NO_RUN`.
     next_runs: Vec<u32>,
 }
 
 impl OpenBatch {
     /// Starts a batch after the bytes that `block` already contains. The batch may grow to `bytes_max` bytes, not
-    /// counting the segment header. Of these, `witness_bytes_max` are reserved for a witness.
+    /// counting the prefix. `witness_bytes_max` of those bytes are reserved for a witness.
     ///
     /// # Panics
-    /// Panics if the block has too little free space for the prefix and `bytes_max` bytes. Also panics if `sequence` is
-    /// 0, or if the block's written part does not end at a multiple of `WRITE_UNIT_BYTES`.
+    /// Panics in each of these cases:
+    /// * `sequence` is 0.
+    /// * The block's written part does not end at a multiple of `WRITE_UNIT_BYTES`.
+    /// * The block has too little free space for the prefix plus `bytes_max` bytes.
     #[must_use]
     pub fn new(
         mut block: Block,
@@ -196,6 +202,7 @@ impl OpenBatch {
         &self.runs
     }
 
+    /// Returns, for each run, the index of its successor as set by `link_runs`, or `NO_RUN`.
     pub(crate) fn next_runs(&self) -> &[u32] {
         &self.next_runs
     }
@@ -218,26 +225,24 @@ impl OpenBatch {
         self.runs.len() < self.runs_max && self.bytes_with(record_bytes, 1) <= self.bytes_max
     }
 
-    /// Returns whether a record of `record_bytes` fits, followed by a record of `reserved_bytes`. If `reserved_bytes`
-    /// is 0, only the first record must fit.
+    /// Returns whether a record of `record_bytes` fits, and leaves space for a second record of `reserved_bytes`. If
+    /// `reserved_bytes` is 0, there is no second record.
     pub(crate) fn has_space_for_two(&self, record_bytes: usize, reserved_bytes: usize) -> bool {
         let runs = if reserved_bytes == 0 { 1 } else { 2 };
         self.runs.len() + runs <= self.runs_max
             && self.bytes_with(record_bytes + reserved_bytes, runs) <= self.bytes_max
     }
 
-    /// Returns whether a head record of `record_bytes` fits and leaves `reserved_bytes` free. A head record is a
-    /// summary of a replica's state.
+    /// Returns whether a record of `record_bytes` fits, and leaves space for two more records with a total size of
+    /// `reserved_bytes`. If `reserved_bytes` is 0, only the first record must fit.
     ///
-    /// Unlike in `has_space_for_two`, the reserved bytes may be used for two records, so two runs are reserved for
-    /// them.
+    /// Used for *head* records, each of which summarises the state of one replica.
     pub(crate) fn has_space_for_head(&self, record_bytes: usize, reserved_bytes: usize) -> bool {
         self.has_space_for_two(record_bytes, reserved_bytes)
             && (reserved_bytes == 0 || self.runs.len() + 3 <= self.runs_max)
     }
 
-    /// Returns the size that the batch would have if it were sealed now with the largest witness. This does not seal
-    /// it.
+    /// Returns the size that the batch would have if it were sealed now, with a witness of the maximum size.
     #[must_use]
     pub fn sealed_bytes_max(&self) -> usize {
         self.bytes_with(0, 0)
@@ -248,8 +253,8 @@ impl OpenBatch {
         self.runs.len() >= self.runs_max
     }
 
-    /// Splits off and returns the part of the block that the batch does not need. No more records may be appended
-    /// afterwards.
+    /// Splits off and returns the part of the block that the batch will not need when it is sealed. No more records may
+    /// be appended afterwards.
     pub(crate) fn split_off_unused(&mut self) -> Block {
         let end = self.start + self.sealed_bytes_max();
         self.block.split_off(end)
@@ -261,6 +266,7 @@ impl OpenBatch {
         directory::directory_bytes(self.runs.len())
     }
 
+    /// Returns what `sealed_bytes_max` would be after adding `record_bytes` of records and `runs` more runs.
     fn bytes_with(&self, record_bytes: usize, runs: usize) -> usize {
         let records = self.block.written_bytes() - self.start + record_bytes;
         let behind = self.directory_bytes() + runs * RUN_BYTES + self.witness_bytes_max;
@@ -275,6 +281,7 @@ impl OpenBatch {
         self.append_pieces(fields, pieces);
     }
 
+    /// Appends a record like `append`, and returns its location.
     #[inline(always)]
     pub(crate) fn append_pieces(
         &mut self,
@@ -307,8 +314,8 @@ impl OpenBatch {
         self.add_to_runs(record.fields(), at, bytes)
     }
 
-    /// Appends as many of `entries` as fit, and returns those that were appended. The entries must continue the last
-    /// run.
+    /// Appends entries from the start of `entries` for as long as they fit, and returns the appended ones. The caller
+    /// must ensure that they continue the batch's last run.
     pub(crate) fn extend_run<'a, 'b>(
         &mut self,
         entries: &'a [RecordView<'b>],
@@ -331,6 +338,8 @@ impl OpenBatch {
         taken
     }
 
+    /// Lists the record at offset `at` of the block in the directory. The record extends the last run if it can, and
+    /// otherwise starts a new run.
     #[inline(always)]
     fn add_to_runs(&mut self, fields: &RecordFields, at: usize, bytes: usize) -> AppendedRecord {
         let (offset, bytes) = (to_u32(at - self.start), to_u32(bytes));
@@ -423,6 +432,7 @@ impl OpenBatch {
         (sealed, self.block)
     }
 
+    /// Writes the batch's header, and the segment's header if needed, into the hole that `new` reserved in the block.
     fn fill_headers(
         &mut self,
         context: &SealContext,

@@ -1,14 +1,15 @@
-//! Limits the rate of background I/O across all shards of a node.
+//! Limits the rate of background I/O across all shards (per-core threads) of a node.
 //!
-//! Background work pauses after each piece, so that it leaves the disk to the log. But the shards (one per core) share
-//! one disk. If each shard paused independently, 32 shards would do 32 times as much background I/O as one.
+//! Background work pauses after each piece of I/O, so that the disk has time for the writes of the Raft log. But all
+//! shards share one disk. If each shard paused independently, 32 shards would do 32 times as much background I/O as
+//! one.
 //!
-//! So each kind of background I/O has one timeline for the whole node. A shard *books* each pause on that timeline,
-//! after all pauses that were booked before, and waits until its pause has passed. All shards together are then about
-//! as fast as one, and a shard that works alone gets the full rate.
+//! So the pauses of different shards must not overlap. Each kind of background I/O has one *timeline* for the whole
+//! node. A shard *books* a pause by appending it to that timeline, and waits until its own pause has ended. All shards
+//! together are then about as fast as one, and a shard that works alone gets the full rate.
 //!
-//! If both an IOPS limit and a bandwidth limit are configured, all kinds except `Removal` share a single timeline in
-//! `DiskBudget` instead.
+//! These timelines are mostly bypassed if both an IOPS limit and a bandwidth limit are configured. All kinds except
+//! `Removal` then share a single timeline in `DiskBudget`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -38,10 +39,10 @@ const BACKGROUND_IO_KINDS: usize = BackgroundIo::Scrub as usize + 1;
 pub(super) struct Timeline(AtomicU64);
 
 impl Timeline {
-    /// Appends a span of `span_ns`, which begins at `now_ns` at the earliest. Returns the nanoseconds until the span
-    /// begins.
+    /// Appends a span of `span_ns`. It begins when the previous span ends, or at `now_ns` if that is later. Returns the
+    /// nanoseconds until the new span begins.
     pub(super) fn book(&self, span_ns: u64, now_ns: u64) -> u64 {
-        // Skip past idle time, so that it cannot be spent on a burst later.
+        // If the last span has already ended, start at the current time. Idle time must not allow a burst later.
         self.0.fetch_max(now_ns, Ordering::Relaxed);
         self.0
             .fetch_add(span_ns, Ordering::Relaxed)

@@ -1,20 +1,21 @@
 //! Provides append-only buffers that are aligned for direct I/O, and whose written parts can be shared while they grow.
 //!
-//! To avoid copies, a payload is copied once, from the socket into a [`Block`]. The disk write, the messages to
-//! followers and the state machine then read the same bytes. So the earlier parts of a block are *lent* to readers, as
-//! reference-counted [`Slice`]s, while later parts are still being written. A block can also reserve one *hole*, which
-//! is filled later, for example with a header that depends on the bytes after it:
+//! A payload is copied once, from the socket into a [`Block`]. The disk write, the messages to followers and the state
+//! machine then all read that copy. For this, a block *lends* its written parts to readers as reference-counted
+//! [`Slice`]s, while more bytes are still being appended.
+//!
+//! A block can also reserve one *hole*, a range that is filled later. An example is a header that depends on the bytes
+//! after it.
 //!
 //! ```text
-//!  0         reserved            written                capacity
-//!  ├─ lent ──┼─ hole ──┼─ lent ──┼──── not yet written ──────┤
+//!  0                                     written                 end
+//!  ├─ may be lent ─┼─ hole ─┼─ may be lent ─┼── not yet written ──┤
 //! ```
 //!
 //! These invariants make the sharing sound:
-//! * Each part of the memory belongs to one `Block`, and only that block writes to it. While slices exist, the block
-//!   writes only after `written`, or into the hole.
-//! * A slice ends at or before `written` and never overlaps the hole. Once the hole is filled, it is ordinary written
-//!   memory.
+//! * Splitting a block gives two blocks with disjoint parts of one allocation. A block writes only to its own part.
+//! * While slices exist, a block writes only after `written`, or into the hole.
+//! * A slice ends at or before `written` and never overlaps the hole. A filled hole is ordinary written memory.
 //! * Memory is zeroed when it is allocated, so every byte is initialised.
 //!
 //! Memory from a [`Pool`] returns to the pool when all blocks and slices that refer to it are dropped.
@@ -63,7 +64,8 @@ impl Drop for Region {
     }
 }
 
-/// The allocation that blocks and slices share. When dropped, it returns its region to the pool, if it came from one.
+/// A `Region` that blocks and slices share through an `Rc`. If the region came from a pool, dropping the `Memory`
+/// returns the region to that pool.
 struct Memory {
     region: Option<Region>,
     pool: Option<Rc<PoolState>>,
@@ -108,7 +110,10 @@ impl Block {
         })
     }
 
-    /// Creates a zeroed block as the buffer for a disk read of `bytes` bytes. These bytes count as already written.
+    /// Creates a buffer for a disk read. It starts with `bytes` zeros, which count as written so that `bytes_mut`
+    /// returns them.
+    ///
+    /// # Panics
     /// Panics if `bytes` is 0.
     #[must_use]
     pub fn for_reading(bytes: usize) -> Self {
@@ -134,15 +139,15 @@ impl Block {
         }
     }
 
-    /// Returns the offset at which the block ends in its memory. This equals the block's capacity, unless the block was
-    /// split off another block.
+    /// Returns the offset in the underlying memory at which this block ends. For a block that starts at offset 0, this
+    /// is its capacity. Only a block returned by `split_off` can start elsewhere.
     #[must_use]
     pub fn capacity_bytes(&self) -> usize {
         self.part.end
     }
 
-    /// Returns the offset at which the written part ends. A hole counts as written. The offset is relative to the start
-    /// of the memory, even in a block that was split off another block.
+    /// Returns the offset in the underlying memory at which the written part ends. For a block that starts at offset 0,
+    /// this is the number of bytes written. A hole counts as written.
     #[must_use]
     pub fn written_bytes(&self) -> usize {
         self.written
@@ -260,7 +265,8 @@ impl Block {
     /// Returns the written bytes.
     ///
     /// # Panics
-    /// Panics if the block was split off another block, because that block may still write to the start of the memory.
+    /// Panics if the block does not start at offset 0, as after `split_off`. The returned bytes would then include the
+    /// part of another block, which may still be writing there.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         assert!(self.part.start == 0, "slices show a part of a block");
@@ -290,6 +296,8 @@ impl Block {
         Rc::strong_count(&self.memory) > 1
     }
 
+    /// Extends the written part by `count` bytes without changing them, and returns their offset. Panics if they do not
+    /// fit.
     fn grow(&mut self, count: usize) -> usize {
         assert!(
             count <= self.remaining_bytes(),
@@ -301,14 +309,14 @@ impl Block {
         start
     }
 
-    /// Copies `bytes` to memory that is not lent: the newly grown part, or the hole.
+    /// Copies `bytes` to offset `start`. The target must be the hole, or a range that `grow` has just returned.
     fn copy_to(&mut self, start: usize, bytes: &[u8]) {
         debug_assert!(
             start + bytes.len() <= self.written,
             "behind what is written"
         );
-        // SAFETY: the callers took `start..start + len` from `grow` or from the hole, so it lies in the region
-        // and no slice covers it; `bytes` cannot overlap it, because nothing there can be borrowed.
+        // SAFETY: the callers took the target range from `grow` or from the hole, so it lies in the region. No slice or
+        // reference to that range exists, so `bytes` cannot overlap it.
         unsafe {
             let to = self.memory.region().pointer.as_ptr().add(start);
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), to, bytes.len());
@@ -448,7 +456,7 @@ impl Pool {
         self.state.allocated.get() * self.state.block_bytes
     }
 
-    /// Gives the free blocks back to the allocator.
+    /// Deallocates the blocks that are not in use.
     pub(crate) fn trim(&self) {
         let freed = self.state.free.take().len();
         self.state.allocated.set(self.state.allocated.get() - freed);

@@ -1,16 +1,16 @@
 //! Defines the interface through which storage accesses a disk.
 //!
 //! The same storage code must run on Linux and in the simulator. The node's `runtime` implements the interface with
-//! real files, and the simulator with a virtual disk that can crash. Each shard (one core of a node, with its own log)
-//! has its own handle.
+//! real files. The simulator implements it with a virtual disk that can crash. Each shard (one core of a node, with its
+//! own log) has its own handle.
 //!
-//! There are two kinds of operations:
+//! I/O operations take one of two forms:
 //!
-//! * **Hot**: `write_durable` starts the write of a batch of log records, and returns at once. The shard receives the
-//!   completion as an event and passes it to `Log::on_written`. Until then, the [`Slice`] keeps the bytes in memory.
-//! * **Cold**: the other I/O operations are plain `async fn`. They are used off the hot path: for recovery, for
-//!   preparing new log files, for checkpoints, and for reading old entries for slow followers. The shard's event loop
-//!   polls these futures when their operations complete.
+//! * The **hot** path is `write_durable`. It starts the write of a batch of log records, and returns at once. The shard
+//!   receives the completion as an event, and passes it to `Log::on_written`. Until then, the [`Slice`] keeps the bytes
+//!   in memory.
+//! * All other operations are **cold**, and return futures that the shard's event loop polls. They serve recovery, the
+//!   preparation of new log files, checkpoints, and reads of old entries for slow followers.
 //!
 //! Disks may use direct I/O, so all offsets, lengths and buffers of reads and writes are aligned to `WRITE_UNIT_BYTES`.
 
@@ -42,22 +42,22 @@ pub enum OpenMode {
 /// Whether reads and writes go through the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileAccess {
-    /// Direct I/O, which bypasses the page cache. After a sync, all data that can be read is durable.
+    /// Direct I/O, which bypasses the page cache. After a sync, reads return only data that is durable.
     Direct,
-    /// Buffered I/O through the page cache, which outlives the process. After a failed sync, reads may return cached
-    /// bytes that are not on the disk, and that no later sync will write.
+    /// Buffered I/O through the page cache. After a failed sync, reads may return cached bytes that are not on the
+    /// disk, even after the process restarts. A later sync does not write those bytes.
     Buffered,
 }
 
-/// A background task that the shard's event loop polls.
+/// A background task, off the hot path. The shard's event loop polls it.
 pub type ColdTask = Pin<Box<dyn Future<Output = ()>>>;
 
-/// A long computation for `Disk::spawn_blocking`. If it runs on its own thread, it may block until its output is
-/// consumed.
+/// A long computation for `Disk::spawn_blocking`. It may wait for the shard to consume its output only if
+/// `Disk::HAS_THREADS` is true.
 pub type BlockingJob = Box<dyn FnOnce() + Send>;
 
-/// The file operations that storage needs, with hooks for timers, background tasks and memory accounting. Handles are
-/// cheap to clone, and belong to one shard's thread.
+/// The file operations that storage needs. The trait also provides timers, background tasks and memory accounting. A
+/// value of this trait is a handle that is cheap to clone, and belongs to one shard's thread.
 pub trait Disk: Clone + 'static {
     /// Handle of an open file.
     type File: Clone + 'static;
@@ -89,8 +89,8 @@ pub trait Disk: Clone + 'static {
         size_bytes: u64,
     ) -> impl Future<Output = io::Result<()>>;
 
-    /// Reads into `buffer`, starting at `offset_bytes`. Returns the number of bytes read, and the buffer. Fewer bytes
-    /// than the buffer holds are read only at the end of the file.
+    /// Fills `buffer` from the file, starting at `offset_bytes`. Returns the number of bytes read, and the buffer. A
+    /// read is short only at the end of the file.
     fn read(
         &self,
         file: &Self::File,
@@ -124,22 +124,23 @@ pub trait Disk: Clone + 'static {
     /// Returns the number of free bytes in the file system that contains `path`.
     fn free_bytes(&self, path: &Path) -> impl Future<Output = io::Result<u64>>;
 
-    /// Returns the current memory use of the process, and its limit. The call must be cheap. If it returns `None`, the
-    /// shard refuses nothing for lack of memory.
+    /// Returns the current memory use of the process, and its limit. The call must be cheap. If the result is `None`,
+    /// the shard assumes that there is enough memory.
     fn memory(&self) -> Option<MemoryUse> {
         None
     }
 
-    /// Lets other threads reuse the free gaps in the heap pages that this shard's thread has allocated.
+    /// Tells the memory allocator that other threads may reuse the free space in this thread's heap pages.
     fn share_free_pages(&self) {}
 
-    /// Changes how much memory the process keeps free on behalf of this shard, from `before_bytes` to `bytes`. Returns
-    /// the total for all shards.
+    /// Changes this shard's share of the *memory reserve*, the memory that the process tries to keep free. The share
+    /// was `before_bytes` and becomes `bytes`. Returns the sum of the shares of all shards.
     fn reserve_memory(&self, _before_bytes: u64, bytes: u64) -> u64 {
         bytes
     }
 
-    /// Sleeps for `duration`. Background tasks use this to leave the disk to the log's own writes.
+    /// Sleeps for `duration`. Background tasks sleep between their I/O operations, so that the disk has time for the
+    /// log's writes.
     ///
     /// # Errors
     /// Fails if the shard is stopping. The calling task must then end, and must not retry.
@@ -157,9 +158,8 @@ pub trait Disk: Clone + 'static {
             .map_or(usual, |it| it.background_io_pause(bytes as u64, usual))
     }
 
-    /// Reserves (*books*) a pause of background work on a timeline that all shards of the node share. Pauses on the
-    /// timeline follow each other, so the combined rate of the shards stays limited. Returns the time until this pause
-    /// begins.
+    /// *Books* a pause of background work: appends it to a queue of pauses that all shards of the node share. Queued
+    /// pauses do not overlap, which limits the combined rate of the shards. Returns the time until this pause begins.
     ///
     /// The default returns zero, which suits a disk that no other shard uses.
     fn book_pause(&self, _io_kind: BackgroundIo, _pause: Duration) -> Duration {
@@ -174,10 +174,11 @@ pub trait Disk: Clone + 'static {
         self.pause(pause + self.book_pause(io_kind, pause))
     }
 
-    /// Books a pause of background work, and sleeps until that pause begins. The pause itself is left to the caller.
+    /// Books a pause of background work, and sleeps until that pause begins. The caller must then sleep for `pause`
+    /// itself.
     ///
-    /// With many shards, the wait can be long. So `is_urgent` is checked at intervals of `pause`, and the wait ends
-    /// early if it returns `true`. Nothing is booked if the work is urgent from the start.
+    /// With many shards, the wait can be long. It ends early if `is_urgent` returns `true`, which is checked at
+    /// intervals of `pause`. Nothing is booked if the work is urgent from the start.
     fn wait_for_booked_pause(
         &self,
         io_kind: BackgroundIo,
@@ -199,8 +200,8 @@ pub trait Disk: Clone + 'static {
     /// Starts a background task. It runs until it ends or the shard stops.
     fn spawn(&self, task: ColdTask);
 
-    /// Whether [`Self::spawn_blocking`] runs its job on another thread. If not, a job must not wait for the shard to
-    /// consume its output, because that would deadlock.
+    /// Whether [`Self::spawn_blocking`] runs its job on another thread. If this is false, a job that waits for the
+    /// shard to consume its output deadlocks.
     const HAS_THREADS: bool = false;
 
     /// Runs a long computation on a separate thread, so that the shard can continue. The default implementation has no
@@ -211,8 +212,11 @@ pub trait Disk: Clone + 'static {
     }
 }
 
-/// Returns how many more bytes of memory may be used to load the state of `group`, before the process counts as out of
-/// memory. There is no limit for group 0, which holds the cluster's metadata, or if the memory use is unknown.
+/// Returns how many bytes may still be allocated to load the state of `group`, before the process counts as out of
+/// memory.
+///
+/// Returns `u64::MAX` if the memory use is unknown. The system group, which holds the cluster's metadata, also gets
+/// `u64::MAX`.
 pub(crate) fn memory_left_for_states(disk: &impl Disk, group: GroupId) -> u64 {
     let usage = disk.memory().filter(|_| group != GroupId::SYSTEM);
     usage.map_or(u64::MAX, |it| it.bytes_below(MEMORY_EXHAUSTED_PERCENT))

@@ -1,19 +1,21 @@
 //! Keeps a node's disk I/O within the configured limits for IOPS and bandwidth.
 //!
-//! A volume that is driven beyond its limits serves a burst and then stalls. To avoid that, each operation is converted
-//! into the time that it costs at those limits. For example, at 1,000 IOPS an operation costs 1 ms. That time is
-//! *booked* on timelines that all shards of the node share without a lock. Time that is booked but has not passed yet
-//! is called *debt*, and makes later operations wait.
+//! A volume that is driven beyond its limits serves a burst and then stalls. To avoid such stalls, each I/O is
+//! converted into the time that it costs at those limits. For example, at 1,000 IOPS one operation costs 1 ms. That
+//! time is *booked*: appended to a `Timeline`, a lock-free queue of time spans that all threads of the node share.
+//! Booked time that has not passed yet is called *debt*, and makes later I/O wait.
 //!
 //! The budget is divided as follows:
 //!
-//! * **Log writes** may use all of it, in the order in which the logs book them. A log that has to wait collects a
-//!   larger batch of records meanwhile.
-//! * **Other reads and writes** may use two thirds, or all of it while the logs are idle. They are booked in small
-//!   pieces, so that a log write does not wait behind the whole of a large read.
-//! * Those other operations are either *urgent* or *background* I/O. **Background I/O** is limited further, to half of
-//!   the bandwidth and a quarter of the IOPS. It gets less while there is debt on the bandwidth. If only one of the two
-//!   limits is set, that share applies to each kind of background I/O separately.
+//! * **Log writes** may use the whole budget. A node has several logs, which are served in the order of their bookings.
+//!   A log that has to wait collects a larger batch of records meanwhile.
+//! * **Other reads and writes** may use two thirds of the budget, or all of it while the logs are idle. They are booked
+//!   in small pieces, so that a log write does not wait for the whole of a large read.
+//! * **Background I/O** is the part of those other reads and writes that is not urgent. It is limited further, to half
+//!   of the bandwidth and a quarter of the IOPS. It gets less while the bandwidth has debt.
+//!
+//! If both limits are set, the kinds of background I/O draw on one common share. If only one limit is set, each kind
+//! gets such a share of its own.
 
 use super::background_io::Timeline;
 use crate::limits::{DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES};
@@ -23,7 +25,7 @@ use std::time::Duration;
 /// The greatest factor by which a busy disk lengthens the pauses of background I/O.
 const BACKGROUND_SLOWDOWN_MAX: u64 = 5;
 
-/// If no log has booked a write for this long, other I/O, such as the reads of a log replay, may use the whole budget.
+/// The logs count as idle once none of them has booked a write for this long. Other I/O may then use the whole budget.
 const IDLE_NS: u64 = 20_000_000;
 
 /// The IOPS and bandwidth limits of a node's disk, and the time that is booked against them.
@@ -37,11 +39,11 @@ pub struct DiskBudget {
     operations: Timeline,
     /// The time that is booked against the bandwidth limit.
     bytes: Timeline,
-    /// Spaces out the reads and writes that are not log writes.
+    /// Spaces out the reads and writes that are not log writes, to keep them within their share of the budget.
     non_log_io: Timeline,
     /// The booked pauses of background I/O.
     background_io: Timeline,
-    /// The debt on the `bytes` timeline when the last operation began.
+    /// The debt on the bandwidth limit, as of the start of the most recent I/O.
     backlog_ns: AtomicU64,
     /// The time from which the logs count as idle, unless a log books another write before then.
     idle_from_ns: AtomicU64,
@@ -59,21 +61,24 @@ impl DiskBudget {
         })
     }
 
+    /// Returns the time that an I/O of `bytes` costs under the IOPS limit. A large I/O counts as several operations.
     const fn operations_ns(&self, bytes: u64) -> u64 {
         bytes.div_ceil(DISK_OPERATION_BYTES) * self.operation_ns
     }
 
+    /// Returns the time that an I/O of `bytes` costs under the bandwidth limit.
     const fn bytes_ns(&self, bytes: u64) -> u64 {
         (bytes * self.mebibyte_ns) >> 20
     }
 
-    /// Returns the time that an operation of `bytes` costs, under whichever of the two limits makes it cost more.
+    /// Returns the time that an I/O of `bytes` costs under the stricter of the two limits.
     pub(crate) fn cost_ns(&self, bytes: u64) -> u64 {
         self.operations_ns(bytes).max(self.bytes_ns(bytes))
     }
 
-    /// Books one operation for the next write of a log, whose size is not known yet. Returns the nanoseconds until the
-    /// write may begin.
+    /// Books the next write of a log in advance. Its size is not known yet, so it counts as one operation; `charge`
+    /// books the rest later. Returns the nanoseconds until the write may begin. A bandwidth debt of up to
+    /// `DISK_BURST_NS` causes no wait.
     pub(crate) fn book_write(&self, now_ns: u64) -> u64 {
         self.idle_from_ns.store(now_ns + IDLE_NS, Relaxed);
         let bytes_ns = self.bytes.ahead_ns(now_ns + DISK_BURST_NS);
@@ -82,8 +87,8 @@ impl DiskBudget {
             .max(bytes_ns)
     }
 
-    /// Books the cost of an operation of `bytes` that begins now. If `is_booked` is set, `book_write` has already
-    /// booked one operation for it, which is deducted. The debt is capped at `DISK_DEBT_NS_MAX`.
+    /// Books the cost of an I/O of `bytes` that begins now. Set `is_booked` if `book_write` was called for this I/O, so
+    /// that its first operation is not booked twice. Debt beyond `DISK_DEBT_NS_MAX` is forgiven.
     pub(crate) fn charge(&self, bytes: u64, is_booked: bool, now_ns: u64) {
         let booked_ns = u64::from(is_booked) * self.operation_ns;
         self.operations
@@ -94,18 +99,18 @@ impl DiskBudget {
         self.bytes.truncate_at(now_ns + DISK_DEBT_NS_MAX);
     }
 
-    /// Returns the nanoseconds until all time that is booked for operations and for bytes has passed.
+    /// Returns the debt on the IOPS limit or on the bandwidth limit, whichever is greater.
     pub(crate) fn debt_ns(&self, now_ns: u64) -> u64 {
         self.operations
             .ahead_ns(now_ns)
             .max(self.bytes.ahead_ns(now_ns))
     }
 
-    /// Returns how long the disk needs for its debt plus a log write of `bytes`. If this is too long, the leader of a
-    /// group that already has commands in flight refuses new commands.
+    /// Returns how long the disk needs to work off its debt and then do a log write of `bytes`. If this time is too
+    /// long, a Raft leader that already has commands in flight refuses new commands.
     ///
-    /// For a small write, only the bandwidth limit is considered. Such a write is one operation however many commands
-    /// it holds, so refusing commands would not save any IOPS.
+    /// The IOPS limit is ignored for a write of at most `DISK_OPERATION_BYTES`. Such a write is one operation however
+    /// many commands it holds, so refusing commands would not save any IOPS.
     pub(crate) fn drain_time_ns(&self, bytes: u64, now_ns: u64) -> u64 {
         match bytes > DISK_OPERATION_BYTES {
             true => self.debt_ns(now_ns) + self.cost_ns(bytes),
@@ -113,8 +118,11 @@ impl DiskBudget {
         }
     }
 
-    /// Waits until the budget allows a read or write of `bytes` that is not a log write, and books its cost. The
-    /// function reads the clock with `now_ns`, and sleeps with `pause`.
+    /// Waits until the budget allows a read or write of `bytes`, and books its cost. This is for I/O other than log
+    /// writes. `now_ns` reads the clock, and `pause` sleeps.
+    ///
+    /// The I/O is booked piece by piece. Debt lengthens the interval between two pieces, to at most three times the
+    /// normal interval.
     pub async fn admit(&self, bytes: u64, now_ns: impl Fn() -> u64, pause: impl AsyncFn(Duration)) {
         let mut left = bytes;
         while left > 0 {
@@ -137,13 +145,16 @@ impl DiskBudget {
         }
     }
 
-    /// Returns the pause after an urgent I/O of `bytes`. The pause limits such work to two thirds of the budget.
+    /// Returns the interval between I/Os of `bytes` at which they use two thirds of the budget. This is the share for
+    /// urgent I/O other than log writes.
     pub(crate) fn urgent_pause_ns(&self, bytes: u64) -> u64 {
         self.cost_ns(bytes) * 3 / 2
     }
 
-    /// Returns the pause after a background I/O of `bytes`. `usual` is the pause without a budget. The result can be
-    /// shorter than `usual` only if both limits are set.
+    /// Returns how long to pause after a background I/O of `bytes`. The pause grows with the debt on the bandwidth.
+    ///
+    /// `usual` is the pause that would apply without a budget. If only one limit is set, the result is at least
+    /// `usual`.
     pub(crate) fn background_io_pause(&self, bytes: u64, usual: Duration) -> Duration {
         let share_ns = (4 * self.operations_ns(bytes)).max(2 * self.bytes_ns(bytes));
         let yielded_ns = BACKGROUND_SLOWDOWN_MAX * self.backlog_ns.load(Relaxed);
@@ -156,8 +167,8 @@ impl DiskBudget {
         }
     }
 
-    /// Returns whether both the IOPS limit and the bandwidth limit are set. Only then does the budget replace the fixed
-    /// rates of background I/O.
+    /// Returns whether both the IOPS limit and the bandwidth limit are set. Only then may background I/O run faster
+    /// than it would without a budget.
     pub const fn has_both_limits(&self) -> bool {
         self.operation_ns > 0 && self.mebibyte_ns > 0
     }

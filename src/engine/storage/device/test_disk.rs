@@ -1,7 +1,7 @@
 //! Implements `Disk` in memory, for unit tests.
 //!
-//! The `async` file operations complete at once. Durable writes of the log (*hot* writes) wait in a queue until the
-//! test performs them with `perform_write`. This disk cannot crash; crashes are tested with the simulator's disk.
+//! The `async` file operations complete at once. A write started with `write_durable` waits in a queue until the test
+//! calls `perform_write`. This disk cannot crash; crashes are tested with the simulator's disk.
 
 use crate::storage::device::background_io::BackgroundIo;
 use crate::storage::device::block::{Block, Slice};
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+/// The contents of one file, shared by all its open handles.
 type Bytes = Rc<RefCell<Vec<u8>>>;
 
 /// A durable write that was started but has not completed.
@@ -48,7 +49,8 @@ pub(crate) struct TestDisk {
     pub(crate) refuses_removals: Rc<Cell<bool>>,
     /// The total duration of all pauses.
     pub(crate) paused: Rc<Cell<Duration>>,
-    /// For this kind of background I/O, `book_pause` behaves as if 31 other shards were doing the same work.
+    /// For this kind of background I/O, `book_pause` returns a wait of 31 pauses, as if 31 other shards had booked
+    /// first.
     pub(crate) contended_kind: Rc<Cell<Option<BackgroundIo>>>,
     /// The number of pauses that were booked for the kind of I/O in `contended_kind`.
     pub(crate) bookings: Rc<Cell<usize>>,
@@ -57,7 +59,7 @@ pub(crate) struct TestDisk {
     pub(crate) budget: Option<Arc<DiskBudget>>,
     /// The number of calls of `read` so far.
     pub(crate) reads: Rc<Cell<usize>>,
-    /// If set, a read that includes this offset fails, in every file.
+    /// If set, a read of any file fails with `EIO` if its range includes this offset.
     pub(crate) unreadable: Rc<Cell<Option<u64>>>,
 }
 
@@ -104,8 +106,8 @@ impl TestDisk {
     }
 }
 
-/// Runs a future to completion by polling it once, which is enough because the file operations of this disk are ready
-/// at once. Panics if the future is pending.
+/// Polls a future once and returns its output. One poll is enough for the file operations of this disk. Panics if the
+/// future is pending.
 pub(crate) fn run<F: Future>(future: F) -> F::Output {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => output,

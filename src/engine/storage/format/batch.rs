@@ -1,34 +1,48 @@
-//! Encodes and parses batches. A batch is the unit in which the log is written: one durable write that holds records of
-//! any of the shard's Raft groups.
+//! Encodes and parses batches. A batch is the unit in which the log is written: one durable write, with records of any
+//! of the Raft groups that share the log.
 //!
 //! Batches are stored one after another in the log's files, the *segments*. A crash can tear a write, and a reused
-//! segment still contains old batches. So the header lets recovery check that a batch is complete and belongs to the
-//! log. A torn batch is discarded as a whole.
+//! segment still contains old batches. The header lets recovery check that a batch is complete and belongs to the log.
+//! A torn batch is discarded as a whole.
+//!
+//! A batch consists of these parts, in this order:
+//!
+//! 1. The *header*.
+//! 2. The records.
+//! 3. The *directory*, which lists the records so that a damaged record can still be identified.
+//! 4. An optional *witness*, a record that describes earlier batches which have become durable.
+//! 5. Padding, up to a multiple of `WRITE_UNIT_BYTES`.
+//!
+//! The header has 96 bytes. `BatchHeader` explains the fields.
 //!
 //! ```text
-//!  0        96                                                              multiple of the write unit
-//!  ┌────────┬─────────────────────────────────┬───────────┬─────────┬─────────┐
-//!  │ header │ records                         │ directory │ witness │ padding │
-//!  └────────┴─────────────────────────────────┴───────────┴─────────┴─────────┘
-//!  header:
-//!   0 magic "MBAT"      4 checksum u32     8 format u16     10 zero u16       12 log id u32
-//!  16 recovery epoch u64                  24 sequence u64
-//!  32 segment number u32  36 generation u32   40 offset in the segment u32    44 length u32
-//!  48 directory offset u32  52 directory length u32  56 witness offset u32    60 witness length u32
-//!  64 durable sequence u64                72 directory checksum u32           76 witness checksum u32
-//!  80 hash of the header before, 16 bytes
+//!  offset  size  field
+//!       0     4  magic "MBAT"
+//!       4     4  checksum: CRC-32C of the header from offset 8 on
+//!       8     2  format
+//!      10     2  zero
+//!      12     4  log id
+//!      16     8  recovery epoch
+//!      24     8  sequence
+//!      32     4  segment number
+//!      36     4  segment generation (counts the uses of the file)
+//!      40     4  offset of the batch in the segment
+//!      44     4  length of the batch
+//!      48     4  directory offset, from the start of the batch
+//!      52     4  directory length
+//!      56     4  witness offset, from the start of the batch
+//!      60     4  witness length
+//!      64     8  durable sequence
+//!      72     4  directory checksum
+//!      76     4  witness checksum
+//!      80    16  hash of the previous batch's header
 //! ```
 //!
-//! * The *directory* lists the records of the batch, so that a damaged record can still be identified.
-//! * The *witness* is a record that describes earlier batches which have become durable. In a batch without a witness,
-//!   the witness's offset, length and checksum are 0.
-//! * The checksum is CRC-32C over all header bytes after it. Each header also contains the hash of the previous batch's
-//!   header. A batch that does not continue this hash chain is not part of the log.
-//! * The *sequence* numbers the batches of a log consecutively. All batches up to the *durable sequence* were known to
-//!   be durable when this batch was written.
-//! * Offsets are relative to the start of the batch, except for the offset in the segment.
-//! * The header repeats the checksums of the directory and the witness. After a torn write, an intact directory or
-//!   witness of an older batch may still be at the same offset, and must not be accepted for this batch.
+//! The hashes link the headers into a chain. A batch that does not continue this chain is not part of the log.
+//!
+//! The header repeats the checksums of the directory and the witness. After a torn write, an intact directory or
+//! witness of an older batch may still be at the same offset. The repeated checksums keep it from being accepted for
+//! this batch.
 
 pub use crate::storage::format::names::{BATCH_HEADER_BYTES, HeaderHash, SegmentName};
 
@@ -52,10 +66,10 @@ const _: () = assert!(BATCH_HEADER_BYTES.is_multiple_of(RECORD_ALIGNMENT));
 pub struct BatchHeader {
     /// The random id of the log that the batch belongs to.
     pub log_id: u32,
-    /// A number that rises with each restart. It is greater than the epoch of every batch that recovery found when this
-    /// process run started.
+    /// Identifies the run of the process that wrote the batch. At each start, recovery chooses an epoch greater than
+    /// that of every batch that it found.
     pub recovery_epoch: u64,
-    /// The number of the batch in its log.
+    /// The number of the batch in its log. Batches are numbered consecutively.
     pub sequence: u64,
     /// The segment that the batch was written to.
     pub segment: SegmentName,
@@ -63,11 +77,11 @@ pub struct BatchHeader {
     pub offset: u32,
     /// The size of the whole batch in bytes, including padding.
     pub length: u32,
-    /// Offset of the directory, which is also the end of the records.
+    /// Offset of the directory from the start of the batch. The records end at this offset.
     pub directory_offset: u32,
     /// The size of the directory, in bytes.
     pub directory_length: u32,
-    /// Offset of the witness; 0 if there is none.
+    /// Offset of the witness from the start of the batch; 0 if there is none.
     pub witness_offset: u32,
     /// The size of the witness record in bytes; 0 if there is none.
     pub witness_length: u32,
@@ -81,7 +95,7 @@ pub struct BatchHeader {
     pub previous: HeaderHash,
 }
 
-/// The on-disk layout of a batch header, as drawn in the module documentation.
+/// The on-disk layout of a batch header, as listed in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -109,11 +123,12 @@ struct Layout {
 /// The reason why bytes could not be parsed as a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The header is all zeros, so nothing was written here since the segment was zeroed. This is the normal end of a
-    /// log, unless another batch shows that a durable batch should be here.
+    /// The header is all zeros. This is the normal end of a log, because new segments are filled with zeros. It means
+    /// damage only if another batch shows that a durable batch was written here.
     #[error("blank")]
     Blank,
-    /// The input ends before the header or the batch does. The value is the length of the input.
+    /// The input is too short for the header, or for the length that the header gives. The value is the length of the
+    /// input.
     #[error("{0} bytes are too short for a header")]
     Short(usize),
     /// The magic number is wrong.
@@ -227,8 +242,8 @@ impl BatchHeader {
         }
     }
 
-    /// Returns whether header, records, directory and witness are in this order, aligned, and within the size limits.
-    /// Also checks that the durable sequence is lower than the batch's own sequence.
+    /// Returns whether the offsets, lengths and sequences are plausible. The parts of the batch must be in order,
+    /// aligned, and within the size limits. The durable sequence must be lower than the batch's own sequence.
     fn is_consistent(&self) -> bool {
         let directory_end = u64::from(self.directory_offset) + u64::from(self.directory_length);
         let witness_end = u64::from(self.witness_offset) + u64::from(self.witness_length);
@@ -301,7 +316,8 @@ impl<'a> BatchView<'a> {
     /// Parses the directory, which lists the records of the batch.
     ///
     /// # Errors
-    /// Fails if the directory is damaged or belongs to another batch. The witness of a later batch may have a copy.
+    /// Fails if the directory is damaged or belongs to another batch. The witness of a later batch may then have an
+    /// intact copy of the directory.
     pub fn directory(&self) -> Result<Directory, DirectoryError> {
         let start = self.header.directory_offset as usize;
         let end = start + self.header.directory_length as usize;

@@ -1,16 +1,19 @@
 //! Encodes and parses the *directory* of a batch, a compact list of the batch's records. A batch is one durable write
 //! of the log, and is numbered by its *sequence*.
 //!
-//! The header of a damaged record cannot be trusted. The directory lets recovery still identify the group, term and
-//! index of such a record. It consists of *runs*, each of which describes adjacent records.
+//! The header of a damaged record cannot be trusted. With the directory, recovery can still identify the group, term
+//! and index of such a record. In case the directory is damaged too, a later batch stores a copy of it in a *witness*
+//! record.
 //!
-//! The directory is placed after the records, because the records are already being sent to followers while the batch
-//! fills. In case the directory is damaged too, a later batch stores a copy of it in its *witness* record.
+//! The directory follows the records in the batch. Its size is unknown while the batch fills, and the records cannot be
+//! moved later, because they are already being sent to followers.
+//!
+//! A directory consists of a header and a list of *runs*. Each run describes adjacent records.
 //!
 //! ```text
 //!  0        4        8                16
 //!  ┌────────┬────────┬────────────────┬───────┬───────┬─────
-//!  │checksum│ runs   │ batch sequence │ run 0 │ run 1 │ ...
+//!  │checksum│ # runs │ batch sequence │ run 0 │ run 1 │ ...
 //!  │ u32    │ u32    │ u64            │ 32 B  │ 32 B  │
 //!  └────────┴────────┴────────────────┴───────┴───────┴─────
 //!  run:
@@ -21,12 +24,13 @@
 //!  └────────┴────────┴────────────────┴────────┴────────┴────────┴────────┘
 //! ```
 //!
-//! * The `offset` of a run's first record is relative to the start of the batch. Runs follow each other without a gap,
-//!   from the end of the batch's header to the directory.
-//! * A run of Raft entries has consecutive indexes, and one group, term and class. Every other record has its own run,
-//!   with the term and index from the record's header.
-//! * The checksum covers everything after it. The batch's header repeats the checksum. Log files are reused, so a
-//!   directory that is left from an earlier use of the file could otherwise be mistaken for this one.
+//! * A run's `offset` locates its first record, relative to the start of the batch. Together, the runs cover all bytes
+//!   between the batch's header and the directory.
+//! * Raft entries can share a run if they have consecutive indexes and the same group, term and `RunClass`. Every other
+//!   record has a run of its own, with the term and index from the record's header.
+//! * The checksum covers the rest of the directory.
+//! * The batch's header repeats the checksum. Log files are reused, and this keeps a stale directory from being
+//!   mistaken for the current one.
 
 use crate::limits;
 use crate::storage::format::record::{RECORD_ALIGNMENT, RecordFields, RecordKind};
@@ -50,11 +54,13 @@ const _: () = assert!(size_of::<HeaderLayout>() == DIRECTORY_HEADER_BYTES);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u32)]
 pub enum RunClass {
-    /// Entries that are not needed once they are applied.
+    /// Entries that are neither `Configuration` nor `Keeping`. The state machine does not refer to them after it has
+    /// applied them.
     Plain = 0,
     /// Entries that change the group's membership. If such an entry is lost, the quorum is unknown.
     Configuration = 1,
-    /// Commands that the state machine may retain in the log, as part of its state, after applying them.
+    /// Commands that the state machine may *keep*: after applying one, it may go on using the entry in the log as part
+    /// of its state.
     Keeping = 2,
     /// A record that identifies a replica or holds its term and vote, such as a hard state. If it is lost, the replica
     /// may forget a vote or a term.
@@ -63,11 +69,11 @@ pub enum RunClass {
     Truncation = 4,
     /// Any other record that is not an entry, such as a part of a checkpoint.
     Other = 5,
-    /// A record of what the other members have acknowledged. If it is lost, an older record with less information is
-    /// used.
+    /// A replica's record of what the other members of its group have acknowledged. If it is lost, recovery falls back
+    /// to an older such record.
     Recollections = 6,
-    /// Copies of entries that the state machine retains as part of its state. The replica's checkpoint lists the
-    /// retained entries, so recovery can tell whether a lost copy is needed.
+    /// Copies of kept entries (see `Keeping`), made so that an old log file can be freed. The replica's checkpoint
+    /// lists the kept entries, so recovery can tell whether a lost copy is still needed.
     Relocated = 7,
 }
 
@@ -157,7 +163,7 @@ impl RunClass {
     }
 }
 
-/// An item of a directory. It describes adjacent records of one group in a batch.
+/// Describes adjacent records of one Raft group in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
     /// The group that the records belong to.
@@ -245,10 +251,11 @@ struct HeaderLayout {
 /// Why a directory cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DirectoryError {
-    /// The input is too short for the header or for the runs that it announces, or there are more than `RUNS_MAX` runs.
+    /// The input is too short for the header, or for the number of runs that the header gives. Also returned if that
+    /// number exceeds `RUNS_MAX`.
     #[error("a directory of {runs} runs does not fit in {given} bytes")]
     Length {
-        /// Number of runs in the header.
+        /// The number of runs that the header gives; 0 if the header itself is incomplete.
         runs: u32,
         /// The length of the input, in bytes.
         given: usize,
@@ -268,8 +275,8 @@ pub enum DirectoryError {
         /// The sequence of the batch that the directory belongs to.
         found: u64,
     },
-    /// The checksum is correct, but the run with this number has invalid values. A newer version of Margay wrote it, or
-    /// there is a bug.
+    /// The checksum is correct, but the run at this position has invalid values. Either a newer version of Margay wrote
+    /// the directory, or there is a bug.
     #[error("run {0} of the directory is invalid")]
     Run(usize),
 }

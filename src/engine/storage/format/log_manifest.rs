@@ -1,25 +1,30 @@
 //! Encodes and parses the body of a log's manifest, which lists the log's files.
 //!
-//! A log is a series of *batches*, each written by one durable write and numbered by its *sequence*. The batches are
-//! stored in files of a fixed size, the *segments*. The manifest lists the segments that are in use and the
-//! preallocated *spares*, so that recovery knows which files must exist. The manifest is stored twice, in two files.
+//! A log is a series of *batches*. Each batch is one durable write, and is numbered by its *sequence*. Batches are
+//! stored in files of a fixed size, the *segments*. The manifest tells recovery which files must exist. It lists the
+//! segments in use, and the *spares*: preallocated segments that are still empty. The manifest is stored twice, in two
+//! files.
 //!
 //! ```text
 //!  0        4         8                16              24
 //!  ┌────────┬─────────┬────────────────┬───────────────┬─────────┬─────────┬─────
-//!  │ log id │ entries │ segment bytes  │ zero          │ entry 0 │ entry 1 │ ...
+//!  │ log id │# entries│ segment bytes  │ zero          │ entry 0 │ entry 1 │ ...
 //!  │ u32    │ u32     │ u64            │ u64           │ 40 B    │ 40 B    │
 //!  └────────┴─────────┴────────────────┴───────────────┴─────────┴─────────┴─────
-//!  entry: number u32 · generation u32 · first sequence u64 · last sequence u64 · hash of the last header 16 B
+//!  entry:
+//!  0        4            8                16              24
+//!  ┌────────┬────────────┬────────────────┬───────────────┬─────────────────────────────────┐
+//!  │ number │ generation │ first sequence │ last sequence │ hash of the last batch's header │
+//!  │ u32    │ u32        │ u64            │ u64           │ 16 B                            │
+//!  └────────┴────────────┴────────────────┴───────────────┴─────────────────────────────────┘
 //! ```
 //!
-//! The header of every batch and segment contains the log's id. The id is chosen at random when the log is created, and
-//! is never sent over the network. This matters because recovery searches for the end of the log among bytes that
-//! clients wrote. A client that knew the id could write a value that looks like a batch.
+//! A spare is listed before it is used, so the log can switch to it without writing the manifest. The sequences and the
+//! hash in its entry are zero at first. Once the segment is full, the next write of the manifest fills them in.
 //!
-//! Spares are listed before they are used, so the log can switch to the next segment without writing the manifest. The
-//! sequences and the hash in a segment's entry are zero at first. Once the segment is full, the next write of the
-//! manifest fills them in.
+//! The header of every batch and segment contains the log id. The id is chosen at random when the log is created, and
+//! is never sent over the network. It must stay secret because recovery scans for batch headers among bytes that
+//! include clients' data. A client that knew the id could store a value that recovery mistakes for a batch.
 
 use crate::limits;
 use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
@@ -30,8 +35,8 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// The prefix of the name of a log's directory. The log's number follows it.
 pub const LOG_DIRECTORY_PREFIX: &str = "log-";
 
-/// The newest format of a log's manifest. It has the same layout as format 1. The higher number makes binaries that are
-/// too old for the log's records (cluster version 2) refuse the log.
+/// The newest format of a log's manifest. Its layout is the same as in format 1. The number was raised so that older
+/// binaries refuse a log that may contain records of cluster version 2, which they cannot read.
 pub const FORMAT: u16 = 2;
 /// The size of each of the manifest's two files, in bytes.
 pub const FILE_BYTES: usize =
@@ -46,7 +51,7 @@ const _: () = assert!(size_of::<EntryLayout>() == ENTRY_BYTES);
 pub struct SegmentEntry {
     /// The number of the segment's file, and its generation, which counts the uses of that file.
     pub name: SegmentName,
-    /// The range of batches in the segment. `None` unless the segment was full when the manifest was written.
+    /// The range of batches in the segment, if the segment was already full when the manifest was written.
     pub full: Option<FullSegment>,
 }
 
@@ -62,7 +67,8 @@ pub struct FullSegment {
 }
 
 impl FullSegment {
-    /// Creates the range of batches `first..=last`. Panics if the range is empty or starts at 0.
+    /// Creates the range of batches `first..=last`. `hash` is the hash of the last batch's header. Panics if the range
+    /// is empty or starts at 0.
     #[must_use]
     pub(crate) fn new(first: u64, last: u64, hash: HeaderHash) -> Self {
         assert!(

@@ -28,7 +28,8 @@ pub enum ManifestError {
         /// The newest format that this version reads.
         known: u16,
     },
-    /// The checksum is correct, but the copy is another kind of manifest than expected, or its body has invalid values.
+    /// The checksum is correct, but the body has invalid values. Also returned for the wrong kind of manifest, such as
+    /// a log's instead of a node's.
     #[error("the contents of the manifest are invalid")]
     Body,
 }

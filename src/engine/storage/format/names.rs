@@ -29,17 +29,16 @@ impl HeaderHash {
 pub struct SegmentName {
     /// Number of the file.
     pub number: u32,
-    /// A number that increases each time the file is reused. Generation 0 marks the first segments of a new log, which
-    /// are normally only allocated, and not filled with zeros; see `segments/filling.rs`.
+    /// A number that increases each time the file is reused. The first segments of a new log have generation 0.
     pub generation: u32,
 }
 
 impl SegmentName {
-    /// Returns whether this is one of a new log's first segments, which count as not filled with zeros. Later
-    /// generations count as filled, even if the filling stopped early.
+    /// Returns whether the file is assumed to be only allocated, and not filled with zeros in advance. Durable writes
+    /// to such a file are slower, because the file system must also record which parts have been written.
     ///
-    /// Durable writes to an unfilled file are slower, because the file system must also record which parts have been
-    /// written.
+    /// The answer depends only on the generation. Generation 0 counts as unfilled, because a new log normally skips the
+    /// filling of its first segments. Later generations count as filled, even if the filling stopped early.
     #[must_use]
     pub fn is_unfilled(self) -> bool {
         self.generation == 0

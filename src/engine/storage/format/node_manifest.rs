@@ -1,30 +1,41 @@
 //! Encodes and parses the body of a node's manifest, which holds the node's identity and lists its logs.
 //!
 //! A starting node needs these facts before it can read any log. The manifest is written when the data directory is
-//! formatted, at every start, and whenever a field changes, for example when the node joins a cluster or has created
-//! replicas. Until the node joins a cluster, its cluster id and node id are zero.
+//! formatted, at every start, and whenever a field changes.
 //!
-//! ```text
-//!   0 cluster id, 16 bytes                   16 incarnation, 16 bytes
-//!  32 boot id u64                            40 placement epoch u64
-//!  48 election timeout at startup, in ticks, u32      52 node id u16   54 shard count u16
-//!  56 created up to (an index of group 0), u64
-//!  64 log count u16   66 founders u16   68 name length u16   70 length of the replacements u16
-//!  72 name of the cluster, 64 bytes
-//! 136 logs, 16 bytes each: id u32 · zero u32 · placement epoch u64
-//!     then, from format 3 on: created stamp u64 · replacements · genesis
-//!     from format 4 on, if the highest bit of the length of the replacements is set, these two fields
-//!     come between the stamp and the replacements: promised ballot u64 · created history u32
-//! ```
+//! *Group 0* is the Raft group that holds the cluster's metadata. A node whose replica of group 0 is damaged or new
+//! must still know which peers to contact. So the manifest has copies of two things from group 0:
 //!
-//! *Group 0* is the Raft group that holds the cluster's metadata. The manifest duplicates two things from it:
-//!
-//! * The *genesis* is the cluster's initial configuration: its name and its first nodes. The cluster id is the hash of
-//!   the genesis. The original is in the `created` record of group 0, in the node's first log.
+//! * The *genesis* is the cluster's initial configuration: its name and its first nodes. Its hash is the cluster id.
+//!   The original is in the record that created group 0, in the node's first log.
 //! * The *replacements* list the nodes that were replaced since the cluster was formed.
 //!
-//! The duplicates are for a node whose replica of group 0 is damaged or new. Without them, that node would not know
-//! which peers to contact.
+//! The body starts with these fields, which `NodeManifest` explains:
+//!
+//! ```text
+//!  offset  size  field
+//!       0    16  cluster id
+//!      16    16  incarnation
+//!      32     8  boot id
+//!      40     8  placement epoch
+//!      48     4  sticky election timeout, in ticks
+//!      52     2  node id
+//!      54     2  shard count
+//!      56     8  created up to
+//!      64     2  number of logs
+//!      66     2  number of founders
+//!      68     2  length of the cluster's name
+//!      70     2  length of the replacements; the highest bit is the flag `HAS_RECOVERY`
+//!      72    64  name of the cluster
+//!     136    16  for each log: id u32, zero u32, placement epoch u64
+//! ```
+//!
+//! From format 3 on, the following may come after the logs, in this order:
+//!
+//! 1. The created stamp, a u64.
+//! 2. If `HAS_RECOVERY` is set (from format 4 on): the promised ballot, a u64, and the created history, a u32.
+//! 3. The replacements.
+//! 4. The genesis, which takes the rest of the body.
 
 use crate::limits;
 use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
@@ -34,12 +45,14 @@ use margay_types::{
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest manifest format. It signals that the logs may contain records that need cluster version (`Rules`) 13.
-/// [`format_of`] maps the older cluster versions to their formats.
+/// The newest format of a node's manifest. It corresponds to cluster version 13; see [`format_of`].
 pub const FORMAT: u16 = 11;
 
-/// Returns the format that the manifest must have before the node writes records that need the cluster version `rules`.
-/// A binary that is too old for those records then refuses the data directory.
+/// Returns the manifest format for the cluster version `rules`. The cluster version determines which kinds of records
+/// the nodes may write.
+///
+/// A node must raise its manifest to this format before it writes records of that version. A binary that is too old to
+/// read those records then refuses the data directory.
 #[must_use]
 pub const fn format_of(rules: Rules) -> u16 {
     match rules.number() {
@@ -67,7 +80,8 @@ pub const FILE_BYTES: usize = (MANIFEST_HEADER_BYTES
 
 const LOG_BYTES: usize = 16;
 const STAMP_BYTES: usize = 8;
-/// A flag in the field `replacements_length`. If it is set, a [`RecoveryLayout`] precedes the replacements.
+/// A flag in the field `replacements_length`. If it is set, the body includes a [`RecoveryLayout`], which precedes the
+/// replacements.
 const HAS_RECOVERY: u16 = 1 << 15;
 
 /// The size in bytes of the largest genesis (the cluster's initial configuration) that the manifest stores. A genesis
@@ -79,8 +93,8 @@ const _: () = assert!(size_of::<HeaderLayout>() == 136);
 /// The entry for one log in a node's manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogListing {
-    /// The number of the log on this node, which is part of its directory's name. It is never reused on this node. It
-    /// differs from the random id in the log's headers.
+    /// The number of the log on this node, which is part of its directory's name. A node never reuses a number. This is
+    /// not the random log id that the log writes into its own files.
     pub id: u32,
     /// The value of `NodeManifest::placement_epoch` when the log was created.
     pub placement_epoch: u64,
@@ -99,30 +113,30 @@ pub struct NodeManifest {
     pub node: NodeId,
     /// The random id of the process run that wrote this manifest.
     pub boot_id: ProcessLife,
-    /// A counter for changes of the shard count. This version never raises it, because it refuses to start with a
-    /// different shard count.
+    /// A counter that is reserved for changes of the shard count. This version never raises it, because a node refuses
+    /// to start with a different shard count.
     pub placement_epoch: u64,
-    /// Number of shards that the groups are distributed over.
+    /// The number of shards (threads) over which the node distributes its Raft groups.
     pub shard_count: u16,
     /// The election timeout with which this node starts; 0 means the default.
     ///
-    /// A follower promises its leader not to vote for another node within this timeout, and the leader's read lease
-    /// relies on that. The stored value is at least as long as any promise that may still be in force, so that a
-    /// restart cannot break it.
+    /// After hearing from its leader, a follower refuses to vote for other nodes for one election timeout (*leader
+    /// stickiness*). The leader's read lease relies on this promise. The stored timeout is at least as long as any
+    /// promise that may still be in force, so that a restart cannot break one.
     pub sticky_election_timeout: Ticks,
-    /// The index in the log of group 0 (the metadata group) up to which this node has carried out the entries that
-    /// create replicas. When these entries are applied again, they must not create replicas again.
+    /// An index in the log of group 0. Some entries of that log tell nodes to create replicas. This node has done so
+    /// for all entries up to this index, and must not do it again when it replays them.
     pub created_up_to: Index,
-    /// The stamp of the groups that the entry at `created_up_to` created, or 0 if it is unknown. A *stamp*
-    /// distinguishes groups that got the same id. A different stamp for the same entry therefore reveals that group 0
-    /// has lost entries.
+    /// The *stamp* of the groups that were created by the entry at `created_up_to`, or 0 if it is unknown. A stamp
+    /// distinguishes groups that were given the same id. If the entry at that index later has a different stamp, group
+    /// 0 has lost entries.
     pub created_stamp: Stamp,
-    /// The number of the *history* of group 0 to which `created_up_to` refers. A new history starts when an operator
-    /// forces the group to continue without its quorum. After such a *forced recovery*, the same index can name a
-    /// different entry.
+    /// The number of the *history* of group 0 in which `created_up_to` is valid. A new history starts with each *forced
+    /// recovery*, in which an operator forces the group to continue without its quorum. The same index can name
+    /// different entries in different histories.
     pub created_history: u32,
-    /// The greatest ballot that this node has promised to obey. A *ballot* is the unique number of one attempt at a
-    /// forced recovery.
+    /// A *ballot* is the unique number of one attempt at a forced recovery (see `created_history`). This is the
+    /// greatest ballot that this node has promised to follow.
     pub promised_ballot: Ballot,
     /// The number of nodes with which the cluster was formed; 0 before the node joins a cluster.
     pub founders: u16,
@@ -163,7 +177,7 @@ struct LogLayout {
     placement_epoch: U64,
 }
 
-/// The on-disk layout of the two optional fields for forced recoveries.
+/// The on-disk layout of the two optional fields that concern forced recoveries.
 #[derive(Clone, Copy, Default, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct RecoveryLayout {
@@ -172,8 +186,7 @@ struct RecoveryLayout {
 }
 
 impl NodeManifest {
-    /// Returns whether the cluster was formed with this node as its only node. Other nodes may have joined since; the
-    /// separately stored table of nodes has the current members.
+    /// Returns whether this node formed the cluster alone. Such a node has the id 1. Other nodes may have joined since.
     #[must_use]
     pub fn is_sole_founder(&self) -> bool {
         (self.founders, self.node) == (1, NodeId::new(1))
@@ -202,8 +215,8 @@ impl NodeManifest {
         }
     }
 
-    /// Returns how many bytes of the file are left for `replacements`. With up to 128 shards, that is enough for seven
-    /// long node names.
+    /// Returns how many bytes of the file are left for `replacements`. On a node with up to 128 shards, this is enough
+    /// to list seven replaced nodes with long names.
     #[must_use]
     pub fn replacements_bytes_max(&self) -> usize {
         let others = size_of::<HeaderLayout>() + self.logs.len() * LOG_BYTES + STAMP_BYTES;

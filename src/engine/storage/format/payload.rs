@@ -1,31 +1,29 @@
 //! Encodes and parses the payloads of most log records that are not Raft entries.
 //!
-//! A shard's log is its only store for replicas, so it also holds votes, truncations and checkpoints (snapshots). These
-//! records have the same header as entries, and use the header's `term` and `index` fields for their own values.
-//! Numbers in the payloads are little-endian.
+//! Replicas store everything in the log, so it also holds votes, truncations and checkpoints (snapshots). These records
+//! have the same header as entries, but give the header's fields their own meanings.
 //!
-//! In this table, C is the index of a checkpoint. A bare number after the name of a payload field is its size in bytes.
+//! The header's `time` holds the number of the *batch* (one durable write of the log) in which the record was first
+//! written. That number is called the batch's *sequence*. The meanings of `term` and `index` depend on the
+//! `RecordKind`:
 //!
 //! ```text
-//!  kind               header term   header index     payload
-//!  created            recovery no.  0                replica number u16 · zero u16 · name length u32
-//!                                                      · incarnation 16 · machine name · description
-//!  hard state         term          0                voted for u16 (0: none) · standing u16 · copied to u16
-//!                                                      · zero 2
-//!  head               current term  last index       see `HeadRecord`
-//!  truncation         0             first removed    empty
-//!  marks              0             greatest         items: index u64 · released by u64 · part u16 · zero 6
-//!                                   "released by"
-//!  checkpoint chunk   0             C                stream epoch u64 · number u32 · zero u32 · data
-//!  checkpoint pointer term at C     C                see `CheckpointPointer`
-//!  copy (relocated)   0             0                the records of entries that the state machine keeps
-//!  group removed      0             0                empty
-//!  recollections      0             0                what other members acknowledged, encoded by `raft`
-//!  restart            0             last kept batch  hash of its header 16 · boot id u64 · recovery epoch u64
+//!  kind               term                index                     payload
+//!  Created            recovery number     0                         CreatedLayout, machine name, description
+//!  HardState          current term        0                         HardStateLayout
+//!  Head               current term        last index                HeadLayout
+//!  Truncation         0                   first removed index       empty
+//!  Marks              0                   greatest `released_by`    one MarkLayout for each mark
+//!  CheckpointChunk    0                   index of the checkpoint   ChunkLayout, data
+//!  CheckpointPointer  term at that index  index of the checkpoint   PointerLayout
+//!  Relocated          0                   0                         copies of entry records
+//!  GroupRemoved       0                   0                         empty
+//!  Recollections      0                   0                         encoded by the `raft` crate
+//!  Restart            0                   `last_kept`               RestartLayout
 //! ```
 //!
-//! The log is written in *batches*, which are numbered by their *sequence*. The header's `time` field holds the
-//! sequence of the batch in which the record was first written.
+//! The `...Layout` structs in this file give the exact bytes. They have no implicit padding, and their numbers are
+//! little-endian.
 
 use crate::storage::format::names::HeaderHash;
 use crate::storage::format::record::{RecordKind, RecordView};
@@ -34,10 +32,12 @@ use margay_types::{Incarnation, Index, ProcessLife, ReplicaNumber, Term};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
+/// Encodes an optional replica number. `None` becomes 0.
 fn number(replica: Option<ReplicaNumber>) -> U16 {
     U16::new(replica.map_or(0, ReplicaNumber::number))
 }
 
+/// Decodes an optional replica number. 0 becomes `None`.
 fn replica(number: U16) -> Option<ReplicaNumber> {
     (number.get() != 0).then(|| ReplicaNumber::new(number.get()))
 }
@@ -50,12 +50,12 @@ pub struct CreatedRecord {
     pub incarnation: Incarnation,
     /// Number of the replica in its group.
     pub replica: ReplicaNumber,
-    /// A number that changes when an operator forces the group to continue without its quorum. It is 0 before the first
-    /// such forced recovery. It distinguishes the recovered group from the group with the same id before the recovery.
+    /// A number that changes when an operator forces the group to continue without its quorum (a *forced recovery*). It
+    /// is 0 until then. It distinguishes the group after such a recovery from the group before it.
     pub recovery_number: u32,
     /// The name of the group's state machine.
     pub machine: String,
-    /// Version, options and initial configuration, encoded by the shard. Storage does not interpret them.
+    /// The group's version, options and initial configuration. Storage does not interpret these bytes.
     pub description: Vec<u8>,
 }
 
@@ -114,7 +114,8 @@ struct HardStateLayout {
     voted_for: U16,
     /// Whether the replica counts towards quorums (`Standing`).
     standing: U16,
-    /// The member to which this replica has sent a snapshot that a majority had not confirmed; 0 if there is none.
+    /// `HardState::copied_to`: the member that was sent a snapshot before a majority had confirmed the snapshot's
+    /// contents. 0 if there is no such member.
     copied_to: U16,
     zero: U16,
 }
@@ -150,10 +151,20 @@ pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
 /// A summary of a replica's state. The log repeats it in each of its files (segments), so that old segments can be
 /// freed without losing the replica's term and vote.
 ///
+/// The payload has this layout:
+///
 /// ```text
-///   0 incarnation 16   16 replica u16   18 voted for u16   20 last term u32
-///  24 checkpoint u64   32 stream epoch u64   40 configuration index u64   48 recovery number u32   52 standing u16
-///  54 copied to u16
+///  offset  size  field
+///       0    16  incarnation
+///      16     2  replica
+///      18     2  hard_state.voted_for
+///      20     4  last.term
+///      24     8  index of the checkpoint
+///      32     8  stream_epoch
+///      40     8  index of the configuration
+///      48     4  recovery_number
+///      52     2  hard_state.standing
+///      54     2  hard_state.copied_to
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeadRecord {
@@ -176,7 +187,7 @@ pub struct HeadRecord {
     pub configuration: Index,
 }
 
-/// The on-disk layout of a head record's payload, as drawn at `HeadRecord`.
+/// The on-disk layout of a head record's payload, as listed at `HeadRecord`.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct HeadLayout {
@@ -243,8 +254,10 @@ impl HeadRecord {
     }
 }
 
-/// An item of a `marks` record. It says that the state machine no longer needs one part of an entry. The format defines
-/// these records, but shards do not write them, and recovery does not use their content.
+/// An item of a `marks` record. It says that the state machine no longer needs one part of an entry.
+///
+/// These records are defined by the format, but unused: the server does not write them, and recovery ignores their
+/// content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReleaseMark {
     /// The index of the entry that contains the part.
@@ -341,39 +354,54 @@ impl ChunkHeader {
     }
 }
 
-/// What happens to a replica's entries after the index of a checkpoint, when it installs that checkpoint from another
+/// What a replica does with its entries after a checkpoint's index, when it installs that checkpoint from another
 /// member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TailAction {
-    /// The entries stay, because they belong to the same log as the checkpoint.
+    /// The entries stay, because the replica's log matches the checkpoint.
     Keep,
     /// The entries are removed.
     Cut,
 }
 
-/// The record that completes a checkpoint, and is written after the checkpoint's chunks. The entries up to the
-/// checkpoint's index can then be freed, once the shard releases them.
+/// The record that completes a checkpoint. It is written after the checkpoint's chunks. From then on, the log's owner
+/// may release the entries up to the checkpoint's index.
 ///
 /// The concatenated data of the chunks is called the checkpoint's *stream*.
 ///
+/// The payload has this layout:
+///
 /// ```text
-///   0 stream epoch u64    8 first origin u64   16 stream bytes u64   24 chunks u32   28 replica u16
-///  30 tail u8 (0 keep, 1 cut)   31 zero u8     32 stream hash 16     48 live hash 16 64 effect chain 16
-///  80 floor index u64   88 floor term u32   92 zero u32
+///  offset  size  field
+///       0     8  stream epoch
+///       8     8  sequence of the first batch after the installation
+///      16     8  size of the stream
+///      24     4  number of chunks
+///      28     2  replica
+///      30     1  tail action: 0 keeps the entries, 1 removes them
+///      31     1  zero
+///      32    16  stream hash
+///      48    16  live hash
+///      64    16  effect chain
+///      80     8  index of the floor
+///      88     4  term of the floor
+///      92     4  zero
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointPointer {
     /// The term and index of the last entry that the checkpoint includes.
     pub at: Position,
     /// The term and index of the last entry that the log had discarded when the pointer was written. A leader needs
-    /// that term to replicate to a member whose log ends exactly there.
+    /// this term to replicate to a member whose log ends at that entry.
     pub floor: Position,
-    /// Counts the checkpoints that the replica has installed from other members. An installed checkpoint raises the
-    /// number, and the replica's own checkpoints repeat it. Recovery ranks checkpoints by this number first, and then
-    /// by index.
+    /// The number of checkpoints that the replica has installed from other members. A checkpoint that the replica takes
+    /// itself leaves the number unchanged. To find the newest checkpoint, recovery compares this number first, and then
+    /// the index.
     pub stream_epoch: u64,
     /// For a checkpoint that was installed from another member, the sequence of the first batch after the installation.
-    /// Entries up to `at` in earlier batches are obsolete. It is 0 for the replica's own checkpoints.
+    /// In earlier batches, the entries up to `at` are obsolete.
+    ///
+    /// 0 for a checkpoint that the replica took itself.
     pub first_origin: u64,
     /// The total size of the chunks' data, in bytes.
     pub stream_bytes: u64,
@@ -385,14 +413,15 @@ pub struct CheckpointPointer {
     pub tail: TailAction,
     /// The 128-bit hash of the chunks' data.
     pub stream_hash: [u8; 16],
-    /// Reserved for a hash of the entries that the state machine keeps. Shards write zeros here.
+    /// Unused, and written as zeros. Reserved for a hash of the *live* entries: those that the state machine keeps as
+    /// part of its state.
     pub live_hash: [u8; 16],
-    /// The running hash of the state machine's outputs, events and timer changes, up to the checkpoint. Replicas
-    /// compare this hash to detect divergence.
+    /// A running hash of the state machine's *effects* up to the checkpoint: its outputs, events and timer changes.
+    /// Replicas compare this hash to detect divergence.
     pub effect_chain: [u8; 16],
 }
 
-/// The on-disk layout of a pointer's payload, as drawn at `CheckpointPointer`.
+/// The on-disk layout of a pointer's payload, as listed at `CheckpointPointer`.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct PointerLayout {
@@ -471,17 +500,18 @@ impl CheckpointPointer {
     }
 }
 
-/// Marks the start of a process run, and records where the log of the earlier runs ends. It is in the first batch that
-/// the process makes durable.
+/// Marks the start of a run of the process, and records where the batches of earlier runs end. It is in the first batch
+/// that the new run makes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestartRecord {
-    /// The sequence of the last batch of earlier runs that recovery kept; 0 if there is none.
+    /// The sequence of the last batch that recovery accepted as part of the log; 0 if there is none.
     pub last_kept: u64,
     /// The hash of the header of the batch `last_kept`.
     pub last_hash: HeaderHash,
     /// The random id of this process run.
     pub boot_id: ProcessLife,
-    /// The recovery epoch that all batches of this process run carry. It is greater than that of the earlier batches.
+    /// The number that identifies this run of the process in its batches. It is greater than the epoch of the earlier
+    /// batches.
     pub recovery_epoch: u64,
 }
 

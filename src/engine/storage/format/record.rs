@@ -1,7 +1,7 @@
 //! Encodes and parses records, the checksummed units that a log consists of.
 //!
-//! A record is either a Raft entry or a *metadata record* that storage writes for itself, such as a vote or a piece of
-//! a checkpoint. An entry has the same bytes on disk and in an append message, so it is never encoded twice.
+//! A record is either a Raft entry or a *metadata record*, such as a vote or a piece of a checkpoint. An entry has the
+//! same bytes on disk and in an append message, so it is never encoded twice.
 //!
 //! ```text
 //!  0        4          7     8        12       16               24               32
@@ -11,13 +11,13 @@
 //!  └────────┴──────────┴─────┴────────┴────────┴────────────────┴────────────────┴─────────┴─────┘
 //! ```
 //!
-//! * The checksum is CRC-32C over everything after it, up to the end of the payload. It does not depend on where the
-//!   record is stored, so a follower can store the leader's bytes unchanged.
-//! * The `time` of an entry is its *log time*, the value of the group's replicated clock.
-//! * The `time` of a metadata record is its *origin*: the sequence number of the batch (one durable write) in which it
-//!   was first written. Log files are reused, and the origin distinguishes the record from an older one that was left
-//!   at the same offset.
-//! * `length` counts only the payload. Padding is written as zeros and ignored when read.
+//! * `checksum` is the CRC-32C of the rest of the header and the payload. It does not depend on where the record is
+//!   stored, so a follower can store the leader's bytes unchanged.
+//! * `length` is the size of the payload alone.
+//! * In an entry, `time` is the *log time*: the value of the group's replicated clock.
+//! * In a metadata record, `time` is the sequence number of the batch (one durable write) in which the record was first
+//!   written. Log files are reused, and this number distinguishes the record from a stale one at the same offset.
+//! * Padding extends the record to a multiple of 8 bytes. It is written as zeros, and ignored when read.
 //!
 //! The bytes come from disks and networks, and may be damaged. A [`RecordView`] exists only for bytes that this process
 //! has checked or created.
@@ -40,8 +40,8 @@ pub const RECORD_PAYLOAD_BYTES_MAX: usize = (1 << 24) - 1;
 /// The size of the checksum at the start of a record. The checksum covers the bytes after it.
 const CHECKSUM_BYTES: usize = 4;
 
-/// The offset of the `parts` field in a command's payload. The payload starts with session u64, sequence u64, distance
-/// u16, and parts u16. See [`RecordView::parts`].
+/// The offset of the `parts` field in a command's payload; see [`RecordView::parts`]. It follows the fields `session`
+/// (u64), `sequence` (u64) and `distance` (u16).
 const PART_COUNT_OFFSET: usize = 18;
 
 const _: () = assert!(size_of::<Header>() == RECORD_HEADER_BYTES);
@@ -178,8 +178,8 @@ impl<'a> RecordView<'a> {
         Self::read(bytes, Self::verify)
     }
 
-    /// Returns the index in the record header at the start of `bytes`, if that header has the given group and term. The
-    /// checksum is not verified.
+    /// Returns the index that the record header at the start of `bytes` contains. Returns `None` if the header is
+    /// incomplete, or has another group or term. The checksum is not verified.
     pub(crate) fn claimed_index(bytes: &[u8], group: GroupId, term: Term) -> Option<Index> {
         let (header, _) = Header::ref_from_prefix(bytes).ok()?;
         let fits = (header.group.get(), header.term.get()) == (group.number(), term.number());
@@ -193,8 +193,8 @@ impl<'a> RecordView<'a> {
         header.is_ok_and(|(it, _)| (it.group.get(), it.kind) == (group.number(), kind.number()))
     }
 
-    /// Parses the record at the start of `bytes` without verifying the checksum. All records in `bytes` must have been
-    /// checked or created by this process. Debug builds do verify the checksum, and panic if it is wrong.
+    /// Parses the record at the start of `bytes`, which this process must have checked or created. Release builds skip
+    /// the checksum. Debug builds verify it, and panic if it is wrong.
     ///
     /// # Errors
     /// Fails like [`Self::parse`] if the record is incomplete or its kind is unknown.
@@ -222,6 +222,7 @@ impl<'a> RecordView<'a> {
         }
     }
 
+    /// Parses the record at the start of `bytes`. `verify` gets the header and the bytes that the checksum covers.
     #[inline(always)]
     fn read(
         bytes: &'a [u8],
@@ -316,7 +317,7 @@ impl<'a> RecordView<'a> {
             .map_or(0, |bytes| u32::from_le_bytes(*bytes))
     }
 
-    /// Returns an encoded copy of this record that belongs to `group` instead, with a new checksum.
+    /// Returns an encoded copy of this record, with its group changed to `group` and its checksum recomputed.
     #[must_use]
     pub fn moved_to(&self, group: GroupId) -> Vec<u8> {
         encode(
@@ -362,10 +363,10 @@ impl<'a> RecordView<'a> {
         })
     }
 
-    /// Returns the `parts` field of an `EntryKind::CommandKeeping` entry, or 0 for any other record.
+    /// Returns the `parts` field from the payload of an `EntryKind::CommandKeeping` entry, or 0 for any other record.
     ///
-    /// The field is reserved: it would count the pieces of the entry that a state machine retains separately. Valid
-    /// commands set it to 0.
+    /// The field is unused, and valid commands set it to 0. It is reserved for the number of pieces of the entry that a
+    /// state machine could retain separately.
     #[must_use]
     pub fn parts(&self) -> u16 {
         if self.fields.kind != RecordKind::Entry(EntryKind::CommandKeeping) {
@@ -386,12 +387,11 @@ pub fn records(bytes: &[u8]) -> Records<'_> {
     Records { bytes, offset: 0 }
 }
 
-/// Returns an iterator over the consecutive records in a buffer that the log has handed out. The checksums are not
-/// verified again, because this process created each record, or checked it when it arrived from a peer or from the
-/// disk.
+/// Returns an iterator over the consecutive records in `bytes`, without verifying their checksums again. `bytes` must
+/// come from the log, which holds only records that this process created or has already checked.
 ///
 /// # Panics
-/// The iterator panics if the buffer holds anything but whole records, which would be a bug.
+/// The iterator panics if `bytes` holds anything but whole records, which would be a bug.
 pub fn trusted_records(bytes: &[u8]) -> impl Iterator<Item = RecordView<'_>> {
     let mut left = bytes;
     std::iter::from_fn(move || {
@@ -405,8 +405,7 @@ pub fn trusted_records(bytes: &[u8]) -> impl Iterator<Item = RecordView<'_>> {
     })
 }
 
-/// The iterator that [`records`] returns. At the first bytes that are not a valid record, it yields the error and then
-/// ends.
+/// The iterator that [`records`] returns. When it meets an invalid record, it yields the error and then ends.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     bytes: &'a [u8],

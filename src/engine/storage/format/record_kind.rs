@@ -1,7 +1,7 @@
 //! Lists the kinds of records in a log, with their numbers on disk and their display names.
 //!
-//! A log holds the Raft entries of all groups of a shard, and also their metadata and checkpoints (snapshots).
-//! `payload.rs` describes the layouts of the records that are not entries.
+//! Several Raft groups share one log. It holds their entries, and also their metadata and checkpoints (snapshots).
+//! `payload.rs` describes the layouts of most records that are not entries.
 
 use margay_raft::EntryKind;
 
@@ -17,33 +17,35 @@ pub enum RecordKind {
     HardState,
     /// A summary of a replica's state, which is repeated in each log file; see [`super::payload::HeadRecord`].
     Head,
-    /// Removes the group's entries from the index in the record's header onwards.
+    /// Removes the end of the group's log. The `index` in the record's header is the first entry to remove.
     Truncation,
-    /// A list of parts of entries that the state machine no longer needs. Shards do not write this kind.
+    /// Unused: the server does not write this kind. It would list parts of entries that the state machine no longer
+    /// needs.
     Marks,
     /// One piece of a checkpoint's data.
     CheckpointChunk,
     /// Completes a checkpoint, after all its chunks.
     CheckpointPointer,
-    /// Says that a group was moved here from another log. Shards do not write this kind.
+    /// Unused: the server does not write this kind. It would record that a group was moved here from another log.
     Adopt,
     /// Removes the group's replica from this log.
     GroupRemoved,
-    /// Copies of entries that a state machine keeps as part of its state. Copies are written so that the log file with
-    /// the originals can be freed. Such entries that arrive from another member or from a backup are also stored as
-    /// copies.
+    /// Copies of *kept* entries: entries that a state machine retains as part of its state. They are copied so that the
+    /// log file with the originals can be freed. Kept entries that arrive from another member or from a backup are
+    /// stored in this form too.
     Relocated,
     /// Confirms that recent writes of the log became durable; see [`super::witness`].
     Witness,
-    /// The first record that a process writes after it starts.
+    /// Marks the start of a new run of the process; see `RestartRecord`.
     Restart,
-    /// What a replica remembers of the other members' terms and acknowledged entries, encoded by the `raft` crate.
+    /// The terms and acknowledged entries of the other members, as this replica remembers them. The `raft` crate
+    /// defines the encoding.
     Recollections,
-    /// Says that an operator has accepted what is left of a damaged replica. Recovery ignores the replica's losses
-    /// before this record.
+    /// Records that an operator has accepted the data loss of a damaged replica. At later starts, damage to the
+    /// replica's earlier records is ignored.
     Accepted,
-    /// Says that an operator has forced the group to continue without its quorum. The `term` field of the header holds
-    /// the group's new recovery number, by which clients can tell that this has happened.
+    /// Records that an operator has forced the group to continue without its quorum. The `term` field of the header
+    /// holds the group's new *recovery number*. Clients notice the forced recovery by the change of this number.
     Recovered,
 }
 

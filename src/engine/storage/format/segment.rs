@@ -1,7 +1,7 @@
 //! Encodes and parses the headers of segments, and names their files.
 //!
-//! A *segment* is one of a log's files, and has a fixed size. The log fills it from front to back with *batches*, each
-//! of which is one durable write and is numbered by its *sequence*. Later the segment is freed as a whole, and its file
+//! A *segment* is one of a log's files, and has a fixed size. The log fills it from front to back with *batches*. Each
+//! batch is one durable write, and is numbered by its *sequence*. Later the segment is freed as a whole, and its file
 //! can be reused without being erased. The *generation* counts these uses, so that recovery can tell current batches
 //! from old data.
 //!
@@ -10,16 +10,27 @@
 //!  ┌──────────────┬─────────┬─────────┬───────┬─────────────────────────┐
 //!  │ header       │ batch   │ batch   │  ...  │ data of earlier uses    │
 //!  └──────────────┴─────────┴─────────┴───────┴─────────────────────────┘
-//!  header:
-//!   0 magic "MARGAYSG"  8 checksum u32    12 format u16   14 zero u16
-//!  16 log id u32       20 number u32      24 generation u32  28 zero u32
-//!  32 size in bytes u64                   40 first sequence u64
-//!  48 recovery epoch u64                  56 hash that the first batch chains to, 16 bytes
-//!  72 zero up to 4096
 //! ```
 //!
-//! The header is part of the same write as the first batch, so a segment whose header was never written holds no
-//! batches. The header's checksum covers all header bytes after the checksum.
+//! The header is written together with the first batch, so a segment whose header was never written holds no batches.
+//! `SegmentHeader` explains the header's fields.
+//!
+//! ```text
+//!  offset  size  field
+//!       0     8  magic "MARGAYSG"
+//!       8     4  checksum: CRC-32C of the header from offset 12 on
+//!      12     2  format
+//!      14     2  zero
+//!      16     4  log id
+//!      20     4  segment number
+//!      24     4  generation
+//!      28     4  zero
+//!      32     8  size of the file
+//!      40     8  first sequence
+//!      48     8  recovery epoch
+//!      56    16  hash of the header of the previous segment's last batch
+//!      72  4024  zero
+//! ```
 
 use crate::limits::SEGMENT_HEADER_BYTES;
 use crate::storage::device::block::is_blank;
@@ -46,13 +57,13 @@ pub struct SegmentHeader {
     pub size_bytes: u64,
     /// Sequence of the first batch.
     pub first_sequence: u64,
-    /// The recovery epoch of the first batch. The epoch rises with each restart of the process.
+    /// Identifies the run of the process that wrote the first batch. The epoch rises with each restart.
     pub recovery_epoch: u64,
-    /// The hash of the header of the batch that precedes the segment's first batch in the log.
+    /// The hash of the header of the last batch before this segment. The segment's first batch stores the same hash.
     pub previous: HeaderHash,
 }
 
-/// The on-disk layout of a segment header, as drawn in the module documentation.
+/// The on-disk layout of a segment header, as listed in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -76,7 +87,7 @@ pub enum SegmentError {
     /// The header is all zeros. The segment has not been used yet, or its first write was torn.
     #[error("blank")]
     Blank,
-    /// The input, whose length is given, is shorter than a header.
+    /// The input is shorter than a header. The value is the length of the input.
     #[error("{0} bytes are too short for a header")]
     Short(usize),
     /// The magic number is wrong.
@@ -176,7 +187,7 @@ pub(crate) fn segment_number(file_name: &str) -> Option<u32> {
 
 /// Returns the directory of a log within the data directory `data`.
 ///
-/// `log_id` is the number of the log on its node. It is unrelated to the random `SegmentHeader::log_id`.
+/// Despite its name, `log_id` is not the random `SegmentHeader::log_id`. It is the number that the node gave the log.
 #[must_use]
 pub fn log_directory(data: &Path, log_id: u32) -> PathBuf {
     data.join(format!("log-{log_id}"))

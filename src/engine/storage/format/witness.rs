@@ -1,23 +1,33 @@
 //! Encodes and parses witnesses. A *witness* is a record by which a batch confirms that earlier batches became durable.
 //! A batch is one durable write of the log, and is numbered by its *sequence*.
 //!
-//! When recovery finds a damaged batch, it must distinguish two cases. If a crash tore the write, the batch was never
-//! acknowledged and can be discarded. If the batch was durable and was damaged afterwards, acknowledged data may be
-//! lost. A later batch that names the damaged batch as durable proves the second case, because it can only have been
-//! written after the earlier write had completed.
+//! When recovery finds a damaged batch, it must distinguish two cases:
 //!
-//! The witness also holds a copy of each confirmed batch's *directory*, which is the list of that batch's records. The
+//! * A crash tore the write. The batch was never acknowledged, and can be discarded.
+//! * The batch was durable, and was damaged afterwards. Acknowledged data may be lost.
+//!
+//! A witness that lists the damaged batch proves the second case, because a batch is listed only after its write has
+//! completed.
+//!
+//! The witness also holds a copy of each listed batch's *directory*, which is the list of that batch's records. The
 //! copy shows which records the damage has destroyed.
 //!
-//! A witness is a record of kind `witness`, and belongs to no Raft group. The `index` in its header is the sequence up
-//! to which all batches are durable. The `time` is the sequence of the batch that contains the witness. The payload has
-//! one item for each confirmed batch:
+//! A witness belongs to no Raft group. In its record header, `index` is the sequence up to which all batches are
+//! durable, and `time` is the sequence of the batch that contains the witness. The payload has one *item* for each
+//! listed batch:
 //!
 //! ```text
-//!   0 sequence u64            8 recovery epoch u64
-//!  16 segment number u32     20 generation u32         24 offset in the segment u32   28 length u32
-//!  32 directory offset u32   36 directory length u32   40 hash of the header, 16 bytes
-//!  56 copy of the directory
+//!  offset  size  field
+//!       0     8  sequence
+//!       8     8  recovery epoch
+//!      16     4  segment number
+//!      20     4  segment generation (counts the uses of the file)
+//!      24     4  offset of the batch in the segment
+//!      28     4  length of the batch
+//!      32     4  directory offset
+//!      36     4  directory length
+//!      40    16  hash of the batch's header
+//!      56   ...  copy of the directory
 //! ```
 
 use crate::limits;
@@ -38,7 +48,7 @@ const _: () = assert!(size_of::<Layout>() == ITEM_HEADER_BYTES);
 pub struct WitnessItem {
     /// Sequence of the batch.
     pub sequence: u64,
-    /// The recovery epoch of the batch. The epoch rises with each restart of the process.
+    /// Identifies the run of the process that wrote the batch. The epoch rises with each restart.
     pub recovery_epoch: u64,
     /// The segment (log file) that holds the batch.
     pub segment: SegmentName,
@@ -62,7 +72,7 @@ impl WitnessItem {
     }
 }
 
-/// The on-disk layout of the fixed part of an item, as drawn in the module documentation.
+/// The on-disk layout of the fixed part of an item, as listed in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -108,7 +118,7 @@ impl Witness {
         record::record_bytes(item_bytes)
     }
 
-    /// Encodes the witness as a record for the batch `sequence`.
+    /// Encodes the witness as a record that is to be stored in the batch `sequence`.
     #[must_use]
     pub fn encode(&self, sequence: u64) -> Vec<u8> {
         assert!(

@@ -1,16 +1,14 @@
-//! Appends entries, hard states and other records to the open batch, and creates and removes the groups of a log.
+//! Appends entries, hard states and other records to a log, and creates and removes the log's Raft groups.
 //!
-//! The *open batch* collects records in memory until they go to disk together. Batches are numbered by their
-//! *sequence*, and are stored in log files called *segments*. A batch is *covered* once a later durable batch records
-//! it as durable.
+//! New records collect in memory, in the *open batch*, until they go to disk together. Batches are numbered by their
+//! *sequence*, and are stored in log files called *segments*.
 //!
-//! Appending an entry costs one copy, one checksum and the update of a few numbers. The in-memory index of entries
-//! grows by one item per group, term and batch, not by one per entry. Each entry must directly follow the last entry of
-//! its group. Any other index is a bug in the caller, and panics.
+//! Appending an entry costs one copy, one checksum and the update of a few numbers. An in-memory *index* locates the
+//! entries. It grows by one item for a group's consecutive entries of one term in one batch, not by one item per entry.
 //!
-//! A group's Raft core labels each request to store records with a `WriteId`. Such a *write* may consist of several
-//! records. The log reports the id once the batch with the last of these records is durable. If several writes of a
-//! group end in one batch, only the latest is reported.
+//! A group's Raft protocol logic (its *core*) asks the log to store records. Each such request is called a *write*, has
+//! a `WriteId`, and may consist of several records. The log reports the id once the write's last record is durable. If
+//! several writes of a group end in the same batch, only the latest is reported.
 
 use crate::storage::batches::open_batch::{AppendedRecord, NO_RUN};
 use crate::storage::contents::{GroupContents, RecordAddress, ReplicaIdentity, StoredCheckpoint};
@@ -75,6 +73,9 @@ impl<D: Disk> Log<D> {
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
+    ///
+    /// # Panics
+    /// Panics if the term is lower than the group's stored term.
     pub fn save_hard_state(
         &mut self,
         group: GroupId,
@@ -95,8 +96,9 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Appends a replica's *recollections*: what it remembers of the terms and acknowledgements of the other members.
-    /// The record supersedes the group's previous recollections, and the log repeats it in every segment.
+    /// Appends a replica's *recollections*: the terms and acknowledgements of the other members, as the replica
+    /// remembers them. They replace the group's previous recollections. The log repeats the newest ones in every
+    /// segment.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
@@ -116,6 +118,9 @@ impl<D: Disk> Log<D> {
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
+    ///
+    /// # Panics
+    /// Panics if the group's checkpoint includes `from`, or if `from` is more than one past the last entry.
     pub fn truncate(
         &mut self,
         group: GroupId,
@@ -137,8 +142,8 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Appends a record of release marks. A mark says that the state machine no longer needs a certain part of an old
-    /// entry. It also names the later entry that made the part unnecessary.
+    /// Appends a record of release marks. Each mark names a part of an old entry that the state machine no longer
+    /// needs, and the later entry that made this part unnecessary. The server does not call this function.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
@@ -159,15 +164,17 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Creates a replica by appending its `created` record. The replica may send its first message once the returned
-    /// batch is durable.
+    /// Creates a replica by appending its `created` record, and returns the sequence of the record's batch. The replica
+    /// may send its first message once that batch is durable.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     ///
     /// # Panics
-    /// Panics if the log already has this group or [`Self::groups_max`] groups, or if the id is `GroupId::LOG`, which
-    /// is reserved for the log's own records.
+    /// Panics in each of these cases:
+    /// * The log already has this group.
+    /// * The log already has [`Self::groups_max`] groups.
+    /// * `group` is `GroupId::LOG`, which is reserved for the log's own records.
     pub fn create_group(
         &mut self,
         group: GroupId,
@@ -231,8 +238,8 @@ impl<D: Disk> Log<D> {
         Ok(created)
     }
 
-    /// Records a forced recovery, in which an operator let the group continue without its quorum. `number` is the
-    /// group's new recovery number, by which clients distinguish the recovered group from the original.
+    /// Records that an operator has forced the group to continue without its quorum. `number` is the group's new
+    /// *recovery number*. Clients notice the forced recovery by the change of this number.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
@@ -244,7 +251,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Removes a replica permanently. Its records are no longer needed once the returned batch is covered.
+    /// Removes a replica permanently, and returns the sequence of the batch that records the removal. The replica's
+    /// records can be freed once a later durable batch has confirmed that this batch is durable.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
@@ -266,14 +274,15 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Marks the current segment as containing a record that cancels older records, such as a truncation. The segment
-    /// must then outlive all older segments. Otherwise recovery would bring the cancelled records back.
+    /// Notes that the current segment contains a record that cancels older records, such as a truncation. The segment
+    /// may then be freed only after all older segments. Otherwise recovery would bring the cancelled records back.
     pub(super) fn mark_supersedes_older(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
         segment.live.has_cancellations = true;
     }
 
-    /// Appends a record that is not an entry, and returns its address.
+    /// Appends a record that is not an entry, and returns its address. `waiter` says whether to report when the record
+    /// is durable.
     pub(super) fn append_meta(
         &mut self,
         meta: MetaRecord,
@@ -302,7 +311,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Updates the group's last position and its index for an entry that was just added to the open batch.
+    /// Does the bookkeeping for an entry that was just added to the open batch: updates the group's last position, and
+    /// adds the entry to the in-memory index. The index's newest item is extended if it has the same batch and term.
     #[inline(always)]
     pub(super) fn on_entry(
         &mut self,
@@ -359,8 +369,8 @@ impl<D: Disk> Log<D> {
         Sequence(address.sequence)
     }
 
-    /// Does the extra bookkeeping for the two kinds of entries that can outlive a checkpoint: configurations, and
-    /// commands that the state machine may keep as part of its state.
+    /// Does the extra bookkeeping for configurations, and for commands that the state machine may keep as part of its
+    /// state. Both can be needed even after a checkpoint. Does nothing for other entries.
     #[cold]
     #[inline(never)]
     fn on_non_plain_entry(&mut self, fields: &RecordFields, address: RecordAddress) {
@@ -380,16 +390,15 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Records that the open batch contains a record of `write`, so that the write is reported when the batch is
-    /// durable.
+    /// Puts `write` on the open batch's `waiting` list, so that it is reported when the batch is durable. The list has
+    /// one element per group, and the group's `write_slot` is the position of that element.
     ///
-    /// A write can span two batches. It is durable only when its last record is, so it is removed from the `waiting`
-    /// list of the earlier batch. That batch has not been submitted yet, because nothing is submitted between the
-    /// records of one write.
+    /// A write can span two batches, and must be reported only with the second. So it is removed from the list of the
+    /// first batch. The first batch is still in memory, because no batch is submitted between the records of one write.
     ///
-    /// The `swap_remove` moves another group's element within that list, which makes that group's `write_slot` stale.
-    /// This is harmless: at most one write continues beyond a batch, so the other slots of that list are not used
-    /// again.
+    /// The removal uses `swap_remove`, which may move another group's element and make that group's `write_slot` stale.
+    /// The stale slot does no harm. It would be needed only if that group's write also continued in the next batch, and
+    /// at most one write does.
     #[inline(always)]
     fn note_write(&mut self, id: GroupId, write: WriteId) {
         let open = self.open.as_mut().expect("the write is in it");
@@ -421,8 +430,7 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// The header fields of a record that is not an entry. The `time` field is missing, because `fields` sets it to the
-/// sequence of the batch that receives the record.
+/// The header fields of a record that is not an entry, except for `time`. `Self::fields` adds the time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MetaRecord {
     kind: RecordKind,
@@ -432,6 +440,7 @@ pub(super) struct MetaRecord {
 }
 
 impl MetaRecord {
+    /// Creates the fields with a term and an index of 0.
     pub(super) fn new(kind: RecordKind, group: GroupId) -> Self {
         Self {
             kind,
@@ -441,6 +450,7 @@ impl MetaRecord {
         }
     }
 
+    /// Sets the header's term and index. Their meaning depends on the kind of the record.
     pub(super) fn at(self, term: Term, index: Index) -> Self {
         Self {
             term,
@@ -449,6 +459,7 @@ impl MetaRecord {
         }
     }
 
+    /// Returns the complete header fields for a record in the batch `sequence`. The sequence is stored as the `time`.
     pub(super) fn fields(self, sequence: u64) -> RecordFields {
         let Self {
             kind,

@@ -1,32 +1,32 @@
 //! Tracks how much space the log has left, and decides which records may use it.
 //!
-//! The log consists of fixed-size files called *segments*. A *spare* is an empty, preallocated segment.
+//! The log consists of fixed-size files called *segments*. A *spare* is an empty, preallocated segment. Records are
+//! written in *batches*, which are assembled in memory *blocks* from a pool.
 //!
 //! A log on a full disk must still be able to store votes, and to write the checkpoints that free space. So it refuses
-//! less important records first. It also holds back the last spare as its *reserve*.
+//! less important records first. It also holds back its last spare, which is called *the reserve*.
 //!
 //! The log reports how full it is as a `SpaceLevel`. Once no more segments can be created, the level follows from the
 //! number of ready spares, including the reserve:
 //!
 //! ```text
-//!   3 or more   free      everything is accepted
-//!   2           soft      leaders refuse ordinary commands
-//!   1           hard      followers refuse appends (except in group 0), because only the reserve is left
-//!   0           reserve   the reserve is in use, for example for hard states, head records and checkpoints
+//!   spares      level     effect
+//!   3 or more   Free      everything is accepted
+//!   2           Soft      leaders refuse new commands, with exceptions such as deletions
+//!   1           Hard      followers refuse appends, except in the group with the cluster's metadata
+//!   0           Reserve   the reserve is in use, for example for votes and checkpoints
 //! ```
 //!
-//! *Head records* repeat each group's term, vote and log position in every segment, so that older segments can be
-//! freed.
+//! The level `Soft` begins earlier if the log wants extra spares. `added_reserve` counts these; they are separate from
+//! the reserve. They have two uses:
 //!
-//! The point at which the soft level begins is the *soft mark*. Two things make the log reach it with more spares left:
+//! * State machines may retain entries as part of their state. The log needs space to delete such entries, and to copy
+//!   them out of old segments.
+//! * The log may be configured to set space aside for its next checkpoints.
 //!
-//! * State machines may retain entries as part of their state. The log needs extra space to delete such entries, and to
-//!   copy them out of old segments.
-//! * The log may be configured to reserve space for its next checkpoints.
-//!
-//! The in-memory index of entries has its own limit. While a member is down, the index grows with every batch, and it
-//! must still fit into memory at the next start. Near that limit the log reports the soft level, and at the limit the
-//! hard level.
+//! The in-memory index of entries has its own limit, because it must fit into memory at the next start. The limit
+//! matters while a member is down, when the index grows with every batch. Near the limit the log reports `Soft`, and at
+//! the limit `Hard`.
 
 use crate::limits;
 use crate::storage::batches::open_batch::OpenBatch;
@@ -36,11 +36,11 @@ use crate::storage::format::payload;
 use crate::storage::format::record;
 use crate::storage::log::Log;
 
-/// The minimum number of batches of small records that share one memory block. A new batch uses the rest of a block as
-/// long as at least a quarter of the block is left.
+/// The minimum number of batches of small records that fit into one memory block. This holds because a new batch starts
+/// in the same block while at least a quarter of that block is left.
 const BATCHES_PER_BLOCK: usize = 3;
 
-/// With fewer ready spares than this, a log that cannot grow has reached its soft mark.
+/// The number of spares that the level `SpaceLevel::Free` requires, not counting `added_reserve`.
 const FREE_SPARES_MIN: usize = 3;
 
 /// How full a log is. The levels are ordered from the least to the most full.
@@ -48,27 +48,29 @@ const FREE_SPARES_MIN: usize = 3;
 pub enum SpaceLevel {
     /// Everything is accepted.
     Free,
-    /// Leaders refuse ordinary commands.
+    /// Leaders refuse new commands, with exceptions such as deletions.
     Soft,
-    /// Followers refuse appends, except in group 0 (the metadata group), whose entries can delete keyspaces.
+    /// Followers refuse appends. Group 0, which holds the cluster's metadata, is exempt: its entries can free space by
+    /// deleting keyspaces.
     Hard,
     /// Even the reserve, the last spare segment, is in use.
     Reserve,
 }
 
-/// The kind of record for which space is requested.
-///
-/// While another segment can be created, only requests for `Heads` may use the reserve. The other requests are refused
-/// until the new segment is ready.
+/// The kind of record for which space is requested. It decides whether the record may use the reserve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SpacePurpose {
-    /// Records that can wait. They may not use the reserve.
+    /// Records that can wait. They never use the reserve.
     Ordinary,
-    /// Records that free space, such as checkpoints, and other records that must not wait for free space. On a full
-    /// disk they may use the whole reserve, except for the end of the last segment. That part is left for hard states,
-    /// so that a checkpoint which is larger than the reserve does not stop the node.
+    /// Records that free space, such as checkpoints, and other records that must not wait for free space.
+    ///
+    /// They may use the reserve only if no further segment can be created. Even then they leave the end of the last
+    /// segment free for votes and terms. Otherwise a checkpoint that is larger than the reserve would stop the node.
     Reclamation,
-    /// Head records and witnesses. They are small, and no segment can be freed without them.
+    /// Two kinds of small records without which no segment can be freed. They may always use the reserve.
+    ///
+    /// * A *head* repeats a group's term, vote and log position in each new segment.
+    /// * A *witness* confirms that earlier batches are durable.
     Heads,
 }
 
@@ -91,8 +93,8 @@ impl<D: Disk> Log<D> {
     fn disk_space_level(&self) -> SpaceLevel {
         let spares = self.spares.state().borrow();
         if spares.can_make_spare() {
-            // Also count the segments that the disk's free space would hold, but that do not exist yet. Otherwise a log
-            // that uses segments as fast as they are created would notice a full disk only after using all of it.
+            // Count not only the ready spares, but also those that could still be created. Otherwise a log that uses
+            // segments as fast as it creates them would notice a full disk only when no space is left.
             let is_short = spares.obtainable_count() < FREE_SPARES_MIN + self.added_reserve;
             return if is_short {
                 SpaceLevel::Soft
@@ -108,8 +110,9 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Returns whether records of `bytes` bytes fit in memory and on disk. Evicts old batches from the cache if
-    /// necessary. The reserve, and enough memory for hard states, stay untouched.
+    /// Returns whether records with a total size of `bytes` fit in memory and on disk. Evicts old batches from the
+    /// cache if that is necessary to make them fit. The records may use neither the reserve nor the memory that is set
+    /// aside for votes and terms.
     ///
     /// Call this before appending a record that can be postponed or refused, such as a proposal or a received entry.
     #[must_use]
@@ -119,17 +122,20 @@ impl<D: Disk> Log<D> {
             && self.make_memory_space(bytes)
     }
 
-    /// Returns whether records of `bytes` bytes fit, like [`Self::make_space`], but may use the reserve on a full disk
-    /// and ignores the limit of the index. Call this before writing records that help to free space, such as a
-    /// checkpoint, or that must not wait for free space, such as a membership change.
+    /// Returns whether records with a total size of `bytes` fit. Unlike [`Self::make_space`], this may use the reserve
+    /// on a full disk, and ignores the limit of the index.
+    ///
+    /// Call this for records that help to free space, such as a checkpoint. Also call it for records that must not wait
+    /// for free space, such as a membership change.
     #[must_use]
     pub fn make_space_using_reserve(&mut self, bytes: usize) -> bool {
         self.has_segment_space(bytes, SpacePurpose::Reclamation) && self.make_memory_space(bytes)
     }
 
-    /// Returns whether `bytes` bytes of entries that repair a replica fit. A damaged replica prevents segments from
-    /// being freed, so its repair may use half of the reserve. The other half is needed to replace the replica if the
-    /// repair does not fit.
+    /// Returns whether `bytes` bytes of entries fit that are needed to repair a damaged replica.
+    ///
+    /// A damaged replica prevents segments from being freed, so its repair may use half of the reserve. The other half
+    /// is left for replacing the replica, in case the repair runs out of space.
     #[must_use]
     pub fn make_space_for_repair(&mut self, bytes: usize) -> bool {
         let leaves_half = self.bytes_left_with_reserve() >= bytes as u64 + self.segment_bytes / 2;
@@ -153,18 +159,18 @@ impl<D: Disk> Log<D> {
     /// `LogOptions::reserves_checkpoints` is set and they need more than half a segment.
     pub fn reserve_for_checkpoints(&mut self, bytes: u64) {
         let is_wanted = self.options.reserves_checkpoints && bytes > self.segment_bytes / 2;
-        // The end of a segment stays empty if the next record does not fit.
+        // A record is not split across segments, so up to one record's size may stay empty at the end of each segment.
         let usable_bytes = self.segment_bytes - self.options.record_bytes_max as u64;
         let segments = usize::try_from(bytes.div_ceil(usable_bytes)).unwrap_or(usize::MAX);
-        // Add a margin. Past the soft mark, sessions and deletions still write entries, and they fill some segments
-        // before a checkpoint is worthwhile.
+        // Add a margin. Even at the level `Soft`, entries for sessions and deletions are still written. They take some
+        // space before the next checkpoint is worthwhile.
         let segments =
             segments.min(self.options.segments_max) + limits::SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT;
         self.checkpoint_reserve = if is_wanted { segments } else { 0 };
         self.adjust_reserve();
     }
 
-    /// Informs the log that it can grow by `bytes` bytes, as measured by [`Self::free_bytes`]. The caller passes
+    /// Informs the log that the disk has `bytes` bytes free for it, as measured by [`Self::free_bytes`]. Pass
     /// `u64::MAX` to discard the last measurement.
     pub fn on_free_bytes(&mut self, bytes: u64) {
         let segments = usize::try_from(bytes / self.segment_bytes).unwrap_or(usize::MAX);
@@ -183,9 +189,9 @@ impl<D: Disk> Log<D> {
         self.spares.state().borrow().ready_count() as u64 * self.segment_bytes
     }
 
-    /// Returns how many bytes can be written before the log reaches `SpaceLevel::Soft`, as two numbers: the space in
-    /// existing segments, and the space in segments that can still be created. Both are 0 unless the level is
-    /// `SpaceLevel::Free`.
+    /// Returns how many bytes can be written before the log reaches `SpaceLevel::Soft` (the *soft mark*). The first
+    /// number is the space in existing segments. The second is the space in segments that can still be created. Both
+    /// are 0 unless the level is `SpaceLevel::Free`.
     pub fn bytes_before_soft_mark(&self) -> impl Future<Output = (u64, u64)> + use<D> {
         let (free, segment_bytes) = (self.free_bytes(), self.segment_bytes);
         let is_free = self.space_level() == SpaceLevel::Free;
@@ -203,8 +209,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Returns whether a head record or a witness (a record that confirms that earlier batches are durable) fits. Both
-    /// may use the reserve, because freeing the oldest segment may depend only on them.
+    /// Returns whether a head or a witness fits; see `SpacePurpose::Heads`. Both may use the reserve, because the
+    /// oldest segment may be waiting for just such a record before it can be freed.
     pub(super) fn make_space_for_heads(&mut self) -> bool {
         let bytes = record::record_bytes(payload::HEAD_BYTES);
         self.has_segment_space(bytes, SpacePurpose::Heads) && self.make_memory_space(bytes)
@@ -236,9 +242,9 @@ impl<D: Disk> Log<D> {
 
     /// Returns whether the write of the open batch must wait until a new spare is ready.
     ///
-    /// Some records, such as hard states, are appended without a prior call to `make_space`. Until a spare is ready,
-    /// the end of the segment must stay free for them. Delaying the write collects them in one batch, which takes a
-    /// fraction of the space of separate batches.
+    /// Some records, such as votes, are appended without a prior call to `make_space`. The end of the segment is set
+    /// aside for them until a spare is ready. Each batch has an overhead, so they take far less of that space if the
+    /// write waits and they share one batch.
     pub(super) fn waits_for_spare(&self) -> bool {
         let Some(open) = &self.open else { return false };
         let end = self.tail_offset + open.batch.sealed_bytes_max() as u64;
@@ -247,8 +253,8 @@ impl<D: Disk> Log<D> {
         is_near_end && spares.ready_count() == 0 && spares.can_make_spare()
     }
 
-    /// Returns an upper bound on the segment space that the open batch and further records of `bytes` bytes need
-    /// together.
+    /// Returns an upper bound on the segment space for the open batch plus `bytes` bytes of further records. It
+    /// includes the overhead of each batch that these records may start.
     fn bytes_needed_max(&self, bytes: usize) -> u64 {
         let batches = bytes / self.options.batch_bytes_max + 1;
         let directory = directory_bytes(self.options.runs_max());
@@ -281,12 +287,14 @@ impl<D: Disk> Log<D> {
         true
     }
 
-    /// Recomputes how much memory, and how much of the end of the last segment, is reserved for records that are
-    /// appended without a prior call to `make_space`. Called when the number of groups changes.
+    /// Recomputes how much space is set aside for records that are appended without a prior call to `make_space`.
+    /// Called when the number of groups changes.
     ///
-    /// When a node fails, every group may write a few small records at once, such as votes. A batch can list only a
-    /// limited number of such records in its directory, so they may need many batches. The reservation is limited to
-    /// about a quarter of the memory pool, and to half of a segment.
+    /// When a node fails, every group may write a few small records at once, such as votes. These may need many
+    /// batches, because a batch holds at most `runs_max` such records. Two things are set aside for them:
+    ///
+    /// * Memory blocks, up to about a quarter of the pool.
+    /// * The end of the last segment, up to half of a segment.
     pub(super) fn update_reservations(&mut self) {
         let records = self.groups.len() * limits::RESERVED_RECORDS_PER_GROUP;
         let runs = self.options.runs_max();

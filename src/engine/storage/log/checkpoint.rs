@@ -1,19 +1,15 @@
 //! Stores checkpoints (snapshots of a group's state) in the log.
 //!
 //! A state can be large, so a replica writes it in *chunks*, at its own pace. It then writes one *pointer* record,
-//! which makes the checkpoint valid:
+//! which completes the checkpoint. Until a replica has written a checkpoint, the record of its creation (`created`)
+//! serves as the checkpoint at index 0.
 //!
-//! ```text
-//!   chunk 0   chunk 1   ...   chunk n-1   pointer(index, n, hashes)
-//!   └── needed until the group's next pointer is covered ──┘
-//! ```
+//! The log writes records in *batches*, each identified by a `Sequence`. A record is *covered* once a later durable
+//! batch confirms that the record's batch is durable. A checkpoint stays on disk at least until the pointer of the
+//! group's next checkpoint is covered.
 //!
-//! A record is *covered* once a later durable batch confirms that the record's batch is durable.
-//!
-//! Until a replica has written a checkpoint, its `created` record serves as the checkpoint at index 0.
-//!
-//! A checkpoint can also arrive from outside as a *stream* (Raft's `InstallSnapshot`). Installing it is called a
-//! *refill*. It is written in the same way, and its pointer also says whether the replica's later entries stay.
+//! A replica can also receive a checkpoint, as in Raft's `InstallSnapshot`. Such a checkpoint is called *streamed*, and
+//! installing it is a *refill*. It too is written as chunks and a pointer.
 
 use crate::limits;
 use crate::storage::batches::open_batch::NO_RUN;
@@ -32,14 +28,15 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Term};
 
 impl<D: Disk> Log<D> {
-    /// Appends the next chunk of the group's checkpoint at index `at`. The first chunk of a new checkpoint discards any
-    /// unfinished checkpoint of the group.
+    /// Appends the next chunk of the group's checkpoint at index `at`, and returns the sequence of its batch. The first
+    /// chunk of a new checkpoint discards any unfinished checkpoint of the group.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space. Call [`Log::make_space_using_reserve`] first.
     ///
     /// # Panics
-    /// Panics if `header` does not have the next chunk number, or if `bytes` exceeds the maximum chunk size.
+    /// Panics if `header` does not have the next chunk number, or if `bytes` exceeds the maximum chunk size. Also
+    /// panics if `at` is before the newest checkpoint while `header.stream_epoch` is 0.
     pub fn write_chunk(
         &mut self,
         group: GroupId,
@@ -97,7 +94,7 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Discards the group's unfinished checkpoint, so that its chunks no longer keep segments in use.
+    /// Discards the group's unfinished checkpoint, so that its chunks no longer keep segments (log files) in use.
     pub fn drop_chunks(&mut self, group: GroupId) {
         let unfinished = self.groups.expect_mut(group).next_checkpoint.take();
         self.checkpoint_bytes -= unfinished.as_ref().map_or(0, |next| next.bytes);
@@ -107,15 +104,15 @@ impl<D: Disk> Log<D> {
     }
 
     /// Completes a checkpoint by appending its pointer. The checkpoint is valid once the pointer is durable. The
-    /// entries that it replaces may be freed once the pointer is covered. `configuration` is the index of the
-    /// configuration in force at the checkpoint.
+    /// entries up to the checkpoint may be freed once the pointer is covered. `configuration` is the index of the
+    /// configuration entry in force at the checkpoint.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Log::write_chunk`].
     ///
     /// # Panics
-    /// Panics if chunks are missing, if the checkpoint is older than the previous checkpoint, or if `pointer.floor`
-    /// differs from [`Log::floor`].
+    /// Panics if chunks are missing, or if the pointer does not match the group's log. For example, its index must lie
+    /// between the previous checkpoint and the last entry, and `pointer.floor` must equal [`Log::floor`].
     pub fn write_pointer(
         &mut self,
         group: GroupId,
@@ -125,9 +122,9 @@ impl<D: Disk> Log<D> {
         self.append_pointer(group, pointer, configuration, Waiter::Nobody)
     }
 
-    /// Completes a checkpoint that arrived as a stream, by appending its pointer. The checkpoint replaces the group's
-    /// entries up to its index, and `pointer.tail` says whether later entries stay. `write` is reported when the
-    /// pointer is durable.
+    /// Completes a streamed checkpoint by appending its pointer. The checkpoint replaces the group's entries up to its
+    /// index, and `pointer.tail` says whether later entries stay. `Log::on_written` reports `write` when the pointer is
+    /// durable.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Log::write_chunk`].
@@ -143,15 +140,15 @@ impl<D: Disk> Log<D> {
     ) -> Result<Sequence, StorageError> {
         let from = pointer.at.index.next();
         if pointer.tail == TailAction::Cut && self.last(group).index >= from {
-            // The pointer also says that the later entries are removed. But once a newer pointer supersedes it,
-            // recovery ignores damage to it. So the removal needs a truncation record of its own.
+            // The removal of the later entries needs a truncation record, although the pointer records it too. The
+            // pointer alone is not enough, because recovery ignores a damaged pointer if a newer one exists.
             let meta = MetaRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
             self.append_meta(meta, &[], Waiter::Nobody)?;
             self.mark_supersedes_older();
         }
         let pointer = CheckpointPointer {
-            // A nonzero `first_origin` marks the checkpoint as streamed. The value is greater than the sequence of
-            // every batch with an entry that the checkpoint replaces.
+            // A nonzero `first_origin` marks the checkpoint as streamed. All replaced entries are in batches before
+            // that sequence.
             first_origin: self.next_sequence,
             ..*pointer
         };
@@ -170,6 +167,8 @@ impl<D: Disk> Log<D> {
         pointer.map_or(0, |pointer| pointer.stream_epoch)
     }
 
+    /// Appends a pointer, and makes its checkpoint the group's newest. `waiter` names the write, if any, to report when
+    /// the pointer is durable.
     fn append_pointer(
         &mut self,
         group: GroupId,
@@ -244,8 +243,8 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Removes the entries that a streamed checkpoint replaces from the in-memory index. `pointer.tail` says whether
-    /// the entries after the checkpoint stay.
+    /// Removes from the in-memory index the entries that a streamed checkpoint replaces. `pointer.tail` says whether
+    /// the entries after the checkpoint stay. `sequence` is the pointer's batch.
     fn install_stream(
         &mut self,
         id: GroupId,
@@ -271,8 +270,8 @@ impl<D: Disk> Log<D> {
         self.retire_entries(sequence, removed);
     }
 
-    /// Returns the sequence of the batch that contains the pointer of the group's newest checkpoint, or else its
-    /// `created` record.
+    /// Returns the sequence of the batch with the pointer of the group's newest checkpoint. If the group has no pointer
+    /// yet, returns the sequence of the batch with its `created` record.
     #[must_use]
     pub fn pointer_sequence(&self, group: GroupId) -> Sequence {
         Sequence(self.groups.expect(group).checkpoint.address.sequence)

@@ -1,9 +1,10 @@
-//! Tracks segments (log files) that turn out to be damaged or deleted while their replicas keep running. Also selects
-//! segments for the *scrub*, which rereads the log to find damage early.
+//! Tracks segments (log files) that turn out to be damaged or deleted while the server runs. Also selects segments for
+//! the *scrub*, which rereads the log to find damage early. A segment holds *batches* (disk writes), which have rising
+//! sequence numbers.
 //!
-//! The log must stop depending on a damaged segment. That happens in the same way as for any old segment:
+//! The log stops depending on a damaged segment in the same way as on any old segment:
 //!
-//! * New checkpoints replace its records. Members that need its old entries receive a checkpoint instead.
+//! * New checkpoints replace the segment's records. Members that need its entries receive a checkpoint instead.
 //! * Entries that a state machine retains as part of its state are copied to a new segment. If they are damaged, they
 //!   are fetched from other members.
 //!
@@ -26,7 +27,7 @@ pub struct ScrubTarget {
     pub(in crate::storage) directory: PathBuf,
     pub(in crate::storage) log_id: u32,
     pub(in crate::storage) segment_bytes: u64,
-    /// The number and generation of the segment.
+    /// The segment's file number, and its generation, which distinguishes reuses of the file.
     pub name: SegmentName,
     /// The sequence of the first batch in the segment.
     pub first_sequence: u64,
@@ -36,11 +37,12 @@ pub struct ScrubTarget {
 }
 
 impl<D: Disk> Log<D> {
-    /// Returns the next segment to scrub: the first segment that begins after batch `after_sequence`, or else the
-    /// oldest segment.
+    /// Returns the next segment to scrub: the first segment that begins after batch `after_sequence`. If there is none,
+    /// starts again at the oldest segment. Returns `None` if all segments are skipped.
     ///
-    /// Segments that are held for the repair of a damaged group are skipped. So are segments whose first batch is not
-    /// yet confirmed as durable by a later batch. Returns `None` if no segment qualifies.
+    /// Two kinds of segments are skipped:
+    /// * those that are held (not freed) for the repair of a damaged group;
+    /// * those whose first batch no later batch has confirmed as durable yet.
     #[must_use]
     pub fn next_to_scrub(&self, after_sequence: u64) -> Option<ScrubTarget> {
         let covered = self.commit.covered();
@@ -61,10 +63,11 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Returns the segments and spare segments whose files are missing from the log's directory.
+    /// Returns the segments whose files are missing from the log's directory. Empty segments that are ready for use are
+    /// checked too. Segments that are held for a repair are not.
     ///
-    /// A deleted file stays usable while it is open, so nothing else would notice the deletion before the next start.
-    /// The result may include a segment that the log itself removes while the directory is being listed.
+    /// A deleted file stays usable while it is open, so reads and writes do not reveal the deletion. The result may
+    /// include a segment that the log itself removes while the directory is being listed.
     pub fn find_missing(&self) -> impl Future<Output = Vec<SegmentName>> + use<D> {
         let used = self.segments.iter().filter(|it| !it.live.is_held);
         let mut names: Vec<SegmentName> = used.map(|it| it.live.name).collect();
@@ -98,8 +101,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Returns whether a damaged or deleted segment is still in use, or may still be listed in the manifest (the
-    /// on-disk list of segments). While it is listed, the next start would look for the segment.
+    /// Returns whether a damaged or deleted segment is still in use, or may still be listed in the manifest. The
+    /// manifest is the on-disk list of the segments that the next start expects to find.
     #[must_use]
     pub fn has_damaged_segments(&self) -> bool {
         !self.damaged_segments.is_empty() || !self.spares.state().borrow().unlisting.is_empty()
@@ -111,8 +114,8 @@ impl<D: Disk> Log<D> {
         self.damaged_segments.contains(&name.number)
     }
 
-    /// Returns the damaged segment that caused the read error `error`. Returns `None` if the error does not indicate
-    /// damage, or if the segment is already marked as damaged or is no longer in use.
+    /// Returns the segment in which `error` reveals new damage. Returns `None` if the error does not indicate damage.
+    /// Also returns `None` if the segment is already marked as damaged, or is no longer in use.
     #[must_use]
     pub fn newly_damaged(&self, error: &StorageError) -> Option<SegmentName> {
         let number = error.damaged_segment()?;
@@ -129,8 +132,8 @@ impl<D: Disk> Log<D> {
             && segments.any(|number| self.damaged_segments.contains(&number))
     }
 
-    /// Returns the groups that should take a checkpoint to stop depending on a damaged segment. Such a segment contains
-    /// either part of the group's checkpoint, or entries after that checkpoint.
+    /// Returns the groups that should take a checkpoint to stop depending on a damaged segment. A group qualifies if a
+    /// damaged segment contains part of its checkpoint, or entries after that checkpoint.
     pub(super) fn damaged_segment_holders(&self) -> Vec<GroupId> {
         if self.damaged_segments.is_empty() {
             return Vec::new();

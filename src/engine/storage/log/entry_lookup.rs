@@ -1,5 +1,5 @@
-//! Looks up entries in the batches that are still in memory, and shares them without copying. On the hot path, the
-//! entries that are sent to followers or applied to state machines come from here, so that no disk read is needed.
+//! Looks up entries in the batches (disk writes) that are still in memory, and shares them without copying. This lets
+//! recent entries be sent to followers and applied to state machines without a disk read.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::log::Log;
@@ -11,17 +11,18 @@ use margay_types::{GroupId, Index};
 /// The result of a request for entries in memory.
 #[derive(Clone, Debug)]
 pub enum EntryLookup {
-    /// The requested entries, starting with the first. Later entries are missing if they exceed the size limit or are
-    /// not in memory.
+    /// A nonempty prefix of the requested entries. It ends early at the size limit, or at an entry that is not in
+    /// memory.
     Memory(CachedEntries),
     /// The first requested entry is not in memory. Read it with [`Log::load`].
     OnDisk,
-    /// The log does not have the first requested entry. It was never appended, or was released after a checkpoint.
+    /// The log does not have the first requested entry, for example because a checkpoint has replaced it.
     Absent,
 }
 
 impl<D: Disk> Log<D> {
-    /// Returns an address for the caller to prefetch: the group's index of entries, which appends and lookups read.
+    /// Returns a reference to the group's in-memory index of entries, so that the caller can prefetch it into the CPU
+    /// cache.
     #[inline]
     pub(crate) fn prefetch_target(&self, group: GroupId) -> Option<&impl Sized> {
         self.groups.find(group).map(|group| &group.tail)
@@ -62,7 +63,8 @@ impl<D: Disk> Log<D> {
         EntryLookup::Memory(entries)
     }
 
-    /// Returns a handle for sharing the entries of `item` without copying, if their batch is in memory.
+    /// Returns a handle that shares the entries of `item` without copying, or `None` if their batch is not in memory.
+    /// An `IndexItem` locates consecutive entries of one group in one batch.
     fn lender(&self, item: &IndexItem) -> Option<BatchLender<'_>> {
         let holds = |pending: &&PendingBatch| pending.batch.sequence() == item.sequence;
         if let Some(open) = self.open.as_ref().filter(holds) {

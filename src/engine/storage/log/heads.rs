@@ -1,10 +1,11 @@
-//! Writes *head records*, which repeat the term, vote and log position of every group in every segment (log file).
+//! Writes *head records*. A head record repeats one group's term, vote and last log position. Each new segment (log
+//! file) gets one for every group.
 //!
-//! A group may not vote for a long time. Without head records, the old segment with its last hard state could not be
-//! freed. Once a newer segment has a head record of every group, older segments are not needed for hard states.
+//! A group's term and vote may stay the same for a long time. Without head records, the old segment that stores them
+//! could not be freed.
 //!
-//! Head records are normally added to batches (disk writes) that are written anyway, but an idle log writes extra
-//! batches for them. Each batch gets a limited number, until every group has a head record in the current segment.
+//! A limited number of head records is added to each batch (disk write), until every group has one in the current
+//! segment. An idle log writes extra batches for this purpose.
 //!
 //! A replica's *recollections* are what it remembers of the other members. If it has any, they are repeated too, in a
 //! record before its head record.
@@ -19,11 +20,12 @@ use crate::storage::log::append::MetaRecord;
 use margay_types::GroupId;
 
 impl<D: Disk> Log<D> {
-    /// Adds a limited number of head records to the open batch, unless every group already has one in the current
-    /// segment. Leaves `reserved_bytes` of the batch free for the record that the caller is about to append.
+    /// Adds a limited number of head records to the open batch (the batch that accepts new records). Does nothing if
+    /// every group already has one in the current segment. Leaves `reserved_bytes` of the batch free for the record
+    /// that the caller is about to append.
     ///
-    /// Called when a batch opens, because under load the batch is full by the time it is written. Called again just
-    /// before an open batch is submitted.
+    /// Called when a batch opens, and again just before an open batch is submitted. The second call alone would not be
+    /// enough, because under load the batch is full by then.
     pub(super) fn add_heads(&mut self, reserved_bytes: usize) {
         let head_bytes = record::record_bytes(payload::HEAD_BYTES);
         for _ in 0..self.heads_per_batch() {
@@ -84,8 +86,8 @@ impl<D: Disk> Log<D> {
         share.max(limits::HEADS_PER_BATCH_MIN)
     }
 
-    /// Checks whether every group has a head record in the current segment. If so, records the sequence of the batch
-    /// that completes these head records.
+    /// If every group has a head record in the current segment, marks the segment's head records as complete. The mark
+    /// is the sequence number of the open batch, or of the next batch if none is open.
     pub(super) fn note_if_heads_complete(&mut self) {
         let Some(from) = self.heads_from else { return };
         if self.groups.from(from).next().is_some() {

@@ -1,15 +1,15 @@
 //! Finds, reads and garbage-collects *kept entries*: log entries that a state machine retains as part of its state.
 //! They must stay on disk after a checkpoint has replaced the entries around them.
 //!
-//! The log does not know which entries a machine still keeps. So every entry that may be kept prevents its segment (log
-//! file) from being freed, until the shard *sweeps* it. Each checkpoint lists the entries that were kept at that point,
-//! and a sweep forgets the others.
+//! The log does not know which entries a machine still needs. So it treats every entry that the machine might retain as
+//! kept, and does not free that entry's segment (log file). Each checkpoint lists the entries that the machine really
+//! retained at that point. A *sweep* then makes the log forget the others.
 //!
-//! A batch of records is *covered* once a later durable batch confirms that it is durable. A sweep must use a covered
-//! checkpoint.
+//! A sweep must use a *covered* checkpoint. A record is covered once a later durable batch (disk write) confirms that
+//! the record's batch is durable.
 //!
-//! Any intact record with the right [`EntryId`] is a valid instance of a kept entry. It may be the original or a copy,
-//! wherever and whenever it was written.
+//! Kept entries may be copied to other segments. Any intact record with the right [`EntryId`] can serve as the entry,
+//! whether it is the original or a copy.
 
 use crate::limits::{KEPT_GAP_BYTES_MAX, LOAD_SPAN_BYTES_MAX};
 use crate::storage::contents::RecordAddress;
@@ -30,7 +30,7 @@ use std::ops::Range;
 pub struct LoadedKeptEntries {
     /// The intact records, in the order in which they were requested.
     pub bytes: Vec<u8>,
-    /// The requested entries that the log does not have, has not made durable yet, or cannot read.
+    /// The requested entries that are unknown to the log, not durable yet, or unreadable.
     pub missing: Vec<EntryId>,
     /// The segments in which a requested entry was damaged or unreadable.
     pub damaged: Vec<SegmentName>,
@@ -63,22 +63,25 @@ impl<D: Disk> Log<D> {
         self.kept.put(group, address, &mut self.ledger);
     }
 
-    /// Returns the groups that have, or have had, entries that their state machine may keep.
+    /// Returns the groups that have kept entries, or had some earlier.
     pub fn keeping_groups(&self) -> impl Iterator<Item = GroupId> {
         self.kept.groups().map(|(id, _)| id)
     }
 
-    /// Returns the numbers of the segments that hold entries which a state machine may keep.
+    /// Returns the numbers of the segments that hold kept entries.
     pub fn kept_segments(&self) -> impl Iterator<Item = u32> {
         let numbers = self.segments.iter().map(|own| own.live.name.number);
         numbers.filter(|number| self.kept.usage(*number).bytes > 0)
     }
 
-    /// Returns the later of two batches: the batch with the record that completes the group's newest checkpoint, and
-    /// the newest uncovered batch with copies of any group's kept entries.
+    /// Returns the batch that must be covered before the group's checkpoint and the copies of kept entries are all
+    /// covered. It is the later of these two:
     ///
-    /// A caller can wait until the returned batch is covered. Waiting for the log's newest batch instead might never
-    /// end: an idle log ends with a batch that only confirms earlier batches, and nothing covers that batch.
+    /// * the batch that completes the group's newest checkpoint;
+    /// * the newest uncovered batch with copies of kept entries, of any group.
+    ///
+    /// Do not wait for the log's newest batch instead. An idle log ends with a batch that only confirms earlier
+    /// batches, and that last batch stays uncovered.
     #[must_use]
     pub fn batch_awaited_by_kept(&self, group: GroupId) -> Sequence {
         let copies = Sequence(self.kept.newest_relocation().unwrap_or(0));
@@ -101,7 +104,7 @@ impl<D: Disk> Log<D> {
         Some(self.kept_address(group, id)?.length() as usize)
     }
 
-    /// Returns the greatest index among the group's entries that may be kept.
+    /// Returns the highest index among the group's kept entries.
     #[must_use]
     pub fn last_kept(&self, group: GroupId) -> Option<Index> {
         Some(self.kept.addresses(group)?.last()?.id().index)
@@ -187,7 +190,7 @@ impl<D: Disk> Log<D> {
 }
 
 impl LoadedKeptEntries {
-    /// Removes the space that was allotted to the unreadable entries `bad` from `self.bytes`, and adds their ids to
+    /// Moves the entries `bad` out of the result: cuts their byte ranges out of `self.bytes`, and adds their ids to
     /// `self.missing`.
     fn remove_unreadable(&mut self, mut bad: Vec<EntryToRead>) {
         if bad.is_empty() {
@@ -206,6 +209,8 @@ impl LoadedKeptEntries {
 }
 
 impl<F: Clone> CoalescedRead<F> {
+    /// Adds `entry` to this read if it follows closely in the same segment, and the read does not become too large.
+    /// Returns whether the entry was added.
     fn try_extend(&mut self, entry: EntryToRead) -> bool {
         let span = &mut self.span;
         let gap = entry

@@ -1,12 +1,14 @@
-//! Reads entries and checkpoint chunks from disk: for slow followers, for replay, and to send a checkpoint to another
-//! member.
+//! Reads entries and checkpoints from disk: for slow followers, for replay, and to send a checkpoint to another member.
 //!
-//! The in-memory index has one *item* for the entries of a group and term in one batch. An item points to a range of a
-//! segment, which may also contain records of other groups. Every wanted record is verified, and must have exactly the
-//! expected group, index and term. A segment's file is not reused while it is being read.
+//! The log writes *batches* of records into *segments* (files). A checkpoint is stored as *chunk* records, followed by
+//! a *pointer* record that completes it.
+//!
+//! Each *item* of the in-memory index locates the entries of one group and term in one batch. The item's byte range may
+//! also contain records of other groups. Each requested entry is verified, and must have the expected group, index and
+//! term. A segment's file is not reused while it is being read.
 //!
 //! Items that are close together are fetched by a single read, including the bytes between them. Otherwise a log of
-//! small batches would need one disk access per batch, and a follower that has been down would never catch up.
+//! small batches would need one disk access per batch, and a follower that has been down might never catch up.
 //!
 //! ```text
 //!   segment   ..[ entries ]other records[ entries ]...[ entries ]......far......[ entries ]..
@@ -67,11 +69,11 @@ impl<F: Clone> CoalescedRead<F> {
         true
     }
 
-    /// Reads the items, and appends their wanted entries to `loaded`. Returns whether the caller should continue with
-    /// the next read.
+    /// Reads the items, and appends the requested entries among them to `loaded`. Returns whether the caller should
+    /// continue with the next read.
     ///
-    /// If the combined read fails, each item is read separately, so that an unreadable sector affects only the items on
-    /// it.
+    /// If the combined read fails, each item is read separately. An unreadable sector between the items then causes no
+    /// error.
     async fn load<D: Disk<File = F>>(
         &self,
         disk: &D,
@@ -123,8 +125,8 @@ pub struct ChunkReader<D: Disk> {
     number: u32,
     /// The locations of the chunks that have not been read yet.
     left: VecDeque<SegmentSpan<D::File>>,
-    /// The running hash of the chunks read so far, and the expected hash of all chunks. The expected hash comes from
-    /// the checkpoint's pointer (its final record), so this is `None` for an unfinished checkpoint.
+    /// The running hash of the chunks read so far, and the hash of all chunks according to the pointer. `None` for an
+    /// unfinished checkpoint, which has no pointer yet.
     hashes: Option<(Box<Xxh3>, [u8; 16])>,
 }
 
@@ -152,6 +154,8 @@ impl<D: Disk> ChunkReader<D> {
     }
 }
 
+/// Reads the record at `span`, checks that it is chunk `number` of the group's checkpoint at index `at`, and returns
+/// the chunk's data.
 async fn read_chunk<D: Disk>(
     disk: &D,
     (group, at): (GroupId, Index),
@@ -193,7 +197,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Reads the entries from `first` to `last` at the addresses that `items` gives. The group need not be in
-    /// `self.groups`, so this also works for a replica that recovery found damaged.
+    /// `self.groups`. So this also works for a replica that recovery found damaged and did not add to the log.
     ///
     /// The future returns the same errors as [`Log::load`].
     pub(in crate::storage) fn load_items(
@@ -217,7 +221,7 @@ impl<D: Disk> Log<D> {
             bytes_max,
         };
         let disk = self.disk.clone();
-        // The cache is worth its memory only on a disk with configured I/O limits.
+        // Caching partly consumed reads is worth the memory only if the disk has an I/O budget (configured limits).
         let read_cache = disk.budget().map(|_| self.read_cache.clone());
         async move {
             let mut loaded = LoadedEntries {
@@ -259,8 +263,8 @@ impl<D: Disk> Log<D> {
         self.load_chunk_at((group, at), number, address)
     }
 
-    /// Reads chunk `number` of the group's checkpoint at index `at` from `address`. The group need not be running in
-    /// this log, so this also works for a replica that recovery found damaged.
+    /// Reads chunk `number` of the group's checkpoint at index `at`. `address` is the chunk's location, or `None` if
+    /// there is no such chunk. As with `load_items`, the group need not be in `self.groups`.
     ///
     /// The future returns the same errors as [`Log::load_chunk`].
     pub fn load_chunk_at(
@@ -318,8 +322,8 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Reads the `created` record of the group's replica. That record serves as the checkpoint until the replica has
-    /// written a real checkpoint, and is not available afterwards.
+    /// Reads the `created` record, which describes how the group's replica was created. The record is available only
+    /// until the replica has a checkpoint.
     ///
     /// The future returns the same errors as [`Log::load_chunk`].
     pub fn load_created(
@@ -345,6 +349,7 @@ impl<D: Disk> Log<D> {
         }
     }
 
+    /// Combines neighbouring items into reads.
     fn plan_reads(&self, items: impl Iterator<Item = IndexItem>) -> Vec<CoalescedRead<D::File>> {
         let mut reads: Vec<CoalescedRead<D::File>> = Vec::new();
         for item in items {
@@ -361,6 +366,7 @@ impl<D: Disk> Log<D> {
         self.span(address.segment, address.offset, address.length)
     }
 
+    /// Returns a readable byte range of segment `number`. Panics if that segment is not in use.
     pub(super) fn span(&self, number: u32, offset: u32, length: u32) -> SegmentSpan<D::File> {
         let segment = self
             .segments
@@ -385,7 +391,7 @@ struct LoadRequest {
     bytes_max: usize,
 }
 
-/// Extracts the requested records from the bytes of one read.
+/// Extracts the requested records from the bytes of one read, and builds the errors for bad records.
 #[derive(Clone, Copy)]
 struct EntryPicker {
     group: GroupId,
@@ -405,8 +411,7 @@ impl EntryPicker {
         }
     }
 
-    /// Creates a picker for the single record at the start of `span`, which belongs to the group's checkpoint at index
-    /// `at`.
+    /// Creates a picker for one record of the group's checkpoint at index `at`. The record is at the start of `span`.
     fn for_single_record<F>(group: GroupId, at: Index, span: &SegmentSpan<F>) -> Self {
         Self {
             group,
@@ -465,6 +470,7 @@ impl EntryPicker {
         }
     }
 
+    /// Returns the error for an intact record that is not the expected one.
     fn misplaced(&self, index: Index) -> StorageError {
         let (segment, offset) = self.span;
         let offset_bytes = u64::from(offset);

@@ -1,34 +1,37 @@
 //! The log of a shard. It stores the records of all the shard's Raft groups, and makes them durable.
 //!
 //! A separate durable write for each group would be too expensive. So the records of all groups are collected in a
-//! *batch*, and each batch is one disk write. Only a few writes are in flight at a time, each in a *write slot*.
-//! Batches are stored in *segments*, which are files of a fixed size. A *spare* is an empty segment that is ready for
-//! use.
+//! *batch*, and each batch is one disk write. Batches are numbered by a rising *sequence*. Only a few writes are in
+//! flight at a time, each in a *write slot*.
 //!
-//! The shard calls the log in this order:
-//!
-//! ```text
-//!  make_space, append_*   the open batch grows; its entries can be sent at once (`entries`)
-//!  submit                 starts a write if a slot is free
-//!  on_written             reports which groups' writes have become durable
-//!  on_idle                writes a batch with only a witness when there is nothing else to write
-//!  reclaim_segments       called periodically: frees segments, and starts preparing spares
-//! ```
-//!
-//! Three more terms are used throughout this folder:
+//! More terms that this folder uses:
+//! * A *segment* is a file of a fixed size that stores batches. A *spare* is an empty segment that is ready for use.
+//!   The *manifest* is the on-disk list of segments.
 //! * A *witness* is a record that describes earlier batches which have become durable. It lets recovery distinguish a
 //!   torn write from a durable batch that was damaged later.
 //! * A batch is *covered* once a later durable batch records it as durable.
 //! * A *head record* repeats a group's term, vote and log position in each segment, so that older segments can be
 //!   freed.
 //!
+//! The shard calls the log in this order:
+//!
+//! ```text
+//!  make_space, append_*   add records to the open batch
+//!  submit                 starts a write if a slot is free
+//!  on_written             reports which groups' writes have become durable
+//!  on_idle                writes missing head records or a witness when there is nothing else to write
+//!  reclaim_segments       called periodically: frees segments, and starts preparing spares
+//! ```
+//!
+//! `entries` can return an entry as soon as it is appended, so it can be sent before it is durable.
+//!
 //! Invariants:
 //! * The records of a group are stored in the order in which they were appended. Batches are stored in the order of
-//!   their sequence numbers.
+//!   their sequences.
 //! * A batch never spans segments. Its segment and offset are fixed when it opens.
 //! * The log writes nothing before the *restart batch* is durable. Recovery writes that batch at each start, before it
 //!   creates the `Log`.
-//! * After a failed write, nothing more is written, and each further attempt to write returns the cause.
+//! * After a failed write, nothing more is written, and each further attempt to write returns the first error.
 //!
 //! The other methods of `Log` are in these modules:
 //!
@@ -85,7 +88,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A segment that holds batches.
+/// A segment that holds batches. `live` has its name, its file and its range of batches.
 #[derive(Debug)]
 pub(super) struct Segment<F> {
     pub(super) live: LiveSegment<F>,
@@ -94,21 +97,20 @@ pub(super) struct Segment<F> {
     /// The sequence of the batch that completes this segment's head records. `None` until every group has a head record
     /// in the segment.
     pub(super) heads_complete: Option<u64>,
-    /// Whether the segment's final range of batches has been recorded for the next write of the manifest (the log's
-    /// list of segments).
+    /// Whether the segment's final range of batches has been queued for the next write of the manifest.
     pub(super) is_end_recorded: bool,
-    /// The number of bytes written to the segment. It is set when this process switches to the next segment, and is 0
-    /// otherwise.
+    /// The offset at which this process stopped filling the segment. It is 0 for the current segment, and for segments
+    /// that an earlier run filled.
     pub(super) written_bytes: u64,
 }
 
-/// A batch that has not been submitted yet, with its location and the writes to report when it is durable.
+/// A batch that has not been submitted yet, with its location on disk.
 #[derive(Debug)]
 pub(super) struct PendingBatch {
     pub(super) batch: OpenBatch,
     pub(super) segment: SegmentName,
     pub(super) offset: u32,
-    /// For each group, the latest write to report once this batch is durable.
+    /// For each group, the id of its latest append that `Log::on_written` must report once this batch is durable.
     pub(super) waiting: Vec<(GroupId, WriteId)>,
 }
 
@@ -137,7 +139,7 @@ pub struct Log<D: Disk> {
     /// The segments that hold batches, oldest first. New batches go into the last segment.
     pub(super) segments: VecDeque<Segment<D::File>>,
     pub(super) spares: Spares<D>,
-    /// Counts the uses that prevent each segment from being freed.
+    /// Counts, for each segment, the references to its records that prevent it from being freed.
     pub(super) ledger: SegmentLedger,
     /// The addresses of *kept entries*, which state machines retain as part of their state.
     pub(super) kept: KeptEntries,
@@ -153,23 +155,25 @@ pub struct Log<D: Disk> {
     pub(super) frees_in_order: bool,
     /// Numbers of segments with damaged data.
     pub(super) damaged_segments: BTreeSet<u32>,
-    /// The numbers of the segments that the manifest lists, but that have lost all their batches.
+    /// The numbers of the segments that are missing, are unreadable, or have lost all their batches. The manifest still
+    /// lists them.
     pub(super) lost_segments: Vec<u32>,
     /// Bytes of all groups' checkpoints, including those still being written.
     pub(super) checkpoint_bytes: u64,
-    /// The size of the largest payload of recollections (what a replica remembers of the other members).
+    /// The size of the largest *recollections* payload among the groups. Recollections are what a replica remembers of
+    /// the other members, and are repeated with its head record.
     pub(super) recollection_bytes_max: usize,
-    /// The total number of items in the entry indexes of all groups.
+    /// The total number of items in the in-memory indexes of all groups. An item locates entries within one batch.
     pub(super) index_items: usize,
     pub(super) index_items_max: usize,
     /// Tracks the writes in flight, and which batches are durable and covered.
     pub(super) commit: GroupCommit,
     pub(super) batch_cache: BatchCache,
-    /// The number of blocks of `pool` that are reserved for records which are appended without a prior call to
-    /// [`Log::make_space`].
+    /// The number of blocks of `pool` that are set aside for unannounced records. These are records, such as hard
+    /// states, that are appended without a prior call to [`Log::make_space`].
     pub(super) reserved_blocks: usize,
-    /// The bytes at the end of the last segment that are reserved, while no spare is ready, for records which are
-    /// appended without a prior call to `make_space`.
+    /// The number of bytes at the end of the last segment that are set aside for unannounced records (see
+    /// `reserved_blocks`). It applies while no spare is ready.
     pub(super) reserved_tail_bytes: u64,
     /// The batch to which records are being appended.
     pub(super) open: Option<PendingBatch>,
@@ -182,7 +186,7 @@ pub struct Log<D: Disk> {
     pub(super) tail_offset: u64,
     /// The total size of the batches submitted since the process started.
     pub(super) written_bytes: u64,
-    /// The hash of the last submitted batch's header, to which the next batch is chained.
+    /// The hash of the last submitted batch's header. The header of the next batch includes it.
     pub(super) last_hash: HeaderHash,
     /// The lowest group id that may still lack a head record in the last segment. `None` once every group has a head
     /// record there.
@@ -272,8 +276,8 @@ impl<D: Disk> Log<D> {
         (at.index == index).then_some(at.term)
     }
 
-    /// Starts writing the waiting batches, as far as write slots are free. The shard normally calls this once per
-    /// iteration of its event loop.
+    /// Starts writing the waiting batches while write slots are free. The shard normally calls this once per iteration
+    /// of its event loop.
     ///
     /// # Errors
     /// Fails if the log has failed.
@@ -312,10 +316,11 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Returns the size of the records in the open batch, if that batch cannot be written yet. That is the case if no
-    /// write slot is free, or if `is_in_interval` says that the minimum interval between writes has not passed.
+    /// Returns the size of the records in the open batch, if its write is delayed. The write is delayed if no write
+    /// slot is free, or if `is_in_interval` is set. The caller sets that flag while the minimum time between writes has
+    /// not passed.
     ///
-    /// Returns `None` if there is no open batch, if it can be written at once, or if a full batch is waiting too.
+    /// Returns `None` if there is no open batch, if its write is not delayed, or if a full batch is waiting.
     #[must_use]
     pub fn waiting_bytes(&self, is_in_interval: bool) -> Option<usize> {
         let waits = (is_in_interval || !self.commit.has_slot()) && self.full.is_empty();
@@ -329,11 +334,11 @@ impl<D: Disk> Log<D> {
     }
 
     /// Handles the completion of a disk write. `result` is the number of bytes written, or the error. Returns each
-    /// group that has newly durable writes, with the id of its latest durable write.
+    /// group whose appends have just become durable, with the `WriteId` of the latest such append.
     ///
     /// # Errors
-    /// Fails if this write or an earlier write failed or was short. Only the writes that were reported before are then
-    /// known to be durable.
+    /// Fails if this disk write or an earlier one failed or was short. After that, only the appends that earlier calls
+    /// returned are known to be durable.
     ///
     /// # Panics
     /// Panics if no write with this token is in flight.
@@ -380,12 +385,14 @@ impl<D: Disk> Log<D> {
         Ok(&self.reported)
     }
 
-    /// Lets an idle log write the head records that its last segment lacks, or else a batch with only a witness, if a
-    /// witness is due. `elapsed` is the time for which the shard has had nothing to write. Does nothing if that is less
-    /// than `LogOptions::witness_idle`.
+    /// Lets an idle log write the head records that its last segment lacks. If none are needed but a witness is due,
+    /// writes a batch with only that witness.
+    ///
+    /// `elapsed` is the time for which the shard has had nothing to write. Does nothing if `elapsed` is less than
+    /// `LogOptions::witness_idle`, or if there is no space for the batch.
     ///
     /// # Errors
-    /// Fails if the log has failed, or if no memory or segment is left for the batch.
+    /// Fails if the log has failed, or if opening the batch fails.
     pub fn on_idle(&mut self, elapsed: Duration) -> Result<(), StorageError> {
         self.check_not_failed()?;
         let is_busy = self.commit.is_writing() || self.open.is_some() || !self.full.is_empty();

@@ -1,4 +1,4 @@
-//! Creates a running `Log` from the segments and replicas that recovery found on disk.
+//! Creates a running `Log` from the segments (log files) and replicas that recovery found on disk.
 
 use crate::limits;
 use crate::storage::batches::group_commit::GroupCommit;
@@ -88,6 +88,8 @@ impl<D: Disk> Log<D> {
         log
     }
 
+    /// Creates the manager of the spares (empty segments that are ready for use). It also maintains the manifest, the
+    /// on-disk list of all segments. So it is given every segment, and the range of batches of each full one.
     fn build_spares(disk: &D, options: &LogOptions, contents: &LogContents<D>) -> Spares<D> {
         let in_use = contents
             .segments
@@ -122,8 +124,8 @@ impl<D: Disk> Log<D> {
         )
     }
 
-    /// Adds a replica to the log's in-memory state, and marks the segments with its entries and its checkpoint as in
-    /// use.
+    /// Adds a group's replica to the log's in-memory state. Marks the segments that contain its entries or its
+    /// checkpoint as in use.
     pub(super) fn add_group(&mut self, mut contents: GroupContents) {
         let id = contents.group;
         let recollections = contents.recollections.len();

@@ -1,7 +1,8 @@
-//! Keeps checkpoints readable while they are being sent to a member or a backup.
+//! Keeps checkpoints readable while they are being sent to a member or a backup. Also has two queries: for a
+//! checkpoint's divergence hash, and for the space that lagging members cost.
 //!
-//! A newer checkpoint may replace the checkpoint during the transfer. The segments (log files) with the chunks of the
-//! old checkpoint could then be freed. *Pinning* the checkpoint keeps these segments in use.
+//! A checkpoint is stored as *chunks* in segments (log files). If a newer checkpoint replaced it during a transfer,
+//! those segments could be freed. *Pinning* the checkpoint keeps them in use.
 
 use crate::storage::contents::RecordAddress;
 use crate::storage::device::disk::Disk;
@@ -23,8 +24,8 @@ pub struct PinnedCheckpoint {
 }
 
 impl<D: Disk> Log<D> {
-    /// Pins the group's newest checkpoint. Returns `None` if that checkpoint is not durable yet. Also returns `None` if
-    /// the replica has no checkpoint, in which case the log still has all its entries.
+    /// Pins the group's newest checkpoint. Returns `None` if the group has no checkpoint, or if the newest is not
+    /// durable yet.
     pub fn pin_checkpoint(&mut self, group: GroupId) -> Option<PinnedCheckpoint> {
         if self.groups.expect(group).checkpoint.address.sequence > self.commit.durable() {
             return None;
@@ -32,8 +33,11 @@ impl<D: Disk> Log<D> {
         self.pin_written_checkpoint(group)
     }
 
-    /// Pins the group's newest checkpoint, even if it is not durable yet. The checkpoint must not be read before the
-    /// batch [`Log::pointer_sequence`] is durable. Returns `None` if the replica has no checkpoint.
+    /// Pins the group's newest checkpoint, even if it is not durable yet. Returns `None` if the group has no
+    /// checkpoint.
+    ///
+    /// Do not read the checkpoint before it is durable. [`Log::pointer_sequence`] returns the batch (disk write) to
+    /// wait for.
     pub fn pin_written_checkpoint(&mut self, group: GroupId) -> Option<PinnedCheckpoint> {
         let checkpoint = &self.groups.expect(group).checkpoint;
         let pointer = checkpoint.pointer?;
@@ -66,9 +70,9 @@ impl<D: Disk> Log<D> {
         self.load_chunk_at((pinned.group, at), number, address)
     }
 
-    /// Returns the effect chain that the group's newest checkpoint stores, if that checkpoint is at index `at`. The
-    /// effect chain is a running hash of the state machine's outputs, events and timer changes, which replicas compare
-    /// to detect divergence.
+    /// Returns the *effect chain* of the group's newest checkpoint, if that checkpoint is at index `at`. The effect
+    /// chain is a running hash of the state machine's outputs, events and timer changes. Replicas compare it to detect
+    /// divergence.
     #[must_use]
     pub fn checkpoint_effect_chain(&self, group: GroupId, at: Index) -> Option<[u8; 16]> {
         let pointer = self.groups.expect(group).checkpoint.pointer.as_ref();
@@ -76,14 +80,14 @@ impl<D: Disk> Log<D> {
         pointer.map(|pointer| pointer.effect_chain)
     }
 
-    /// Measures how many segments the group keeps in use for members that lag behind.
+    /// Estimates how many segments the group keeps in use for members that lag behind.
     ///
-    /// Returns 0 unless a checkpoint already replaces the group's oldest entries, so that only such members need them.
-    /// Otherwise returns the greater of two numbers:
+    /// Returns 0 if the group itself still needs its oldest entries, because no checkpoint safely replaces them yet.
+    /// Otherwise returns the greater of two counts:
     ///
-    /// * the segments that contain entries of the group;
-    /// * the unused segments that wait for older segments to be freed, if any of these older segments has entries of
-    ///   the group.
+    /// * The segments that contain entries of the group.
+    /// * The unused segments that can be freed only after older segments. They count only if one of those older
+    ///   segments contains entries of the group.
     #[must_use]
     pub fn segments_for_laggards(&self, group: GroupId) -> usize {
         let state = self.groups.expect(group);

@@ -1,8 +1,8 @@
 //! Appends the entries that a follower receives from its leader, without re-encoding them.
 //!
-//! These entries usually arrive in long *runs*: entries of kind `CommandPlain` of one group and term, with consecutive
-//! indexes. The in-memory index is updated once for all entries of a run that fit into the batch (the next disk write),
-//! instead of once per entry.
+//! These entries usually arrive in long *runs*. A run consists of consecutive `CommandPlain` entries of one group and
+//! term. For speed, the in-memory index is not updated for each entry of a run. One update covers as many entries as
+//! fit into the open batch (the next disk write).
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -34,7 +34,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Appends an entry that was received from the leader, byte for byte. Returns the sequence of its batch.
+    /// Appends an entry that was received from the leader, byte for byte. Returns the sequence number of its batch.
+    /// `write` is the id under which the log reports that the entry is durable.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].

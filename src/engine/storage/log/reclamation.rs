@@ -1,42 +1,41 @@
-//! Frees the segments that are no longer needed, and finds the groups that should take a checkpoint to free more.
+//! Frees the segments (log files) that are no longer needed, and finds the groups that should take a checkpoint to free
+//! more.
 //!
 //! All groups of a shard share the segments, and their records become obsolete at different times. Segments are freed
 //! as a whole and in any order, so a long-lived record normally keeps only its own segment in use.
 //!
-//! The rules below use the term *covered*. A record is covered once a later durable batch confirms that the record's
-//! batch is durable. A segment is freed when all of these conditions hold:
+//! A record is *covered* once a later durable batch (disk write) confirms that the record's batch is durable. A segment
+//! can be freed only when all of these conditions hold:
 //!
-//! * No group needs an entry, a checkpoint record or its `created` record in the segment. The records that replaced
-//!   them are covered.
+//! * No group needs a record in the segment. An entry is needed until a covered checkpoint replaces it and the shard
+//!   *releases* it ([`Log::release`]). A checkpoint, or the record of a replica's creation, is needed at least until a
+//!   newer checkpoint is covered.
 //! * A later segment has covered *head records* of all groups. Head records repeat the groups' terms and votes.
-//! * If the segment contains a record that cancels older records, all older segments have been freed. For example, if
-//!   the segment with a truncation were freed first, recovery would bring the truncated entries back.
+//! * If the segment contains a record that cancels older records, all older segments have been freed. Until then the
+//!   segment is *blocked*. For example, if the segment with a truncation were freed first, recovery would bring the
+//!   truncated entries back.
+//! * The segment is not *held* for the repair of a damaged group.
 //!
-//! The cancelling records are truncations, removals of replicas, checkpoints received from another member or a backup,
-//! forced recoveries, records that accept losses, configuration entries and release marks. The first batch after a
-//! restart also cancels: it invalidates any remains of the previous run's writes that follow the last valid batch.
+//! These records cancel older records:
 //!
-//! ```text
-//!   segment    1         2          3             4         5
-//!              chunks    released   truncation,   released  heads, entries
-//!                        free       waits for 1   free      in use
-//! ```
+//! * truncations, removals of replicas, configuration entries, and `RecordKind::Marks` records;
+//! * checkpoints that were received from another member or from a backup;
+//! * records of a forced recovery, or of an operator's acceptance of lost data;
+//! * the first batch after a restart, which invalidates the previous run's torn writes.
 //!
-//! Recovery distinguishes a freed segment from a lost segment by its neighbours. So if recovery found a lost segment
-//! whose batches it could not identify, segments are freed only oldest first until the process exits. A segment that is
-//! *held* for the repair of a damaged group is not freed at all. If segments are freed oldest first, a held segment
-//! also blocks all later segments.
+//! Recovery may have found that a segment is lost, without learning which batches it held. Freeing a segment out of
+//! order would then leave a gap that the next recovery could confuse with that loss. In this case segments are freed
+//! oldest first until the process exits, and a held segment blocks all later segments.
 //!
-//! Entries stop using their segment when a covered checkpoint replaces them and the shard releases them
-//! ([`Log::release`]). Two situations call for extra checkpoints:
+//! Two situations call for extra checkpoints:
 //!
 //! * A group that writes little rarely takes a checkpoint, so its entries can keep a segment in use for a long time.
 //!   [`Log::entry_holders`] finds such groups.
 //! * Many small checkpoints can each keep an otherwise unused segment. [`Log::scattered_checkpoints`] finds the groups
 //!   whose checkpoints should be written again, close together.
 //!
-//! *Kept entries*, which a state machine retains as part of its state, also keep their segments in use, until they are
-//! garbage-collected or copied. See the modules `kept` and `relocation`.
+//! *Kept entries* are entries that a state machine retains as part of its state. They keep their segments in use until
+//! they are garbage-collected or copied. See the modules `kept` and `relocation`.
 
 use crate::limits;
 use crate::storage::contents::LiveSegment;
@@ -54,11 +53,11 @@ use std::io;
 use std::time::Duration;
 
 impl<D: Disk> Log<D> {
-    /// Releases the group's entries up to index `to`, so that their segments can be freed. Entries after the newest
-    /// covered checkpoint are not released. Returns the lower of `to` and the index of that checkpoint.
+    /// Releases the group's entries up to index `to`, so that their segments can be freed. `to` is first capped at the
+    /// index of the newest covered checkpoint. Returns the capped value.
     ///
-    /// The caller must ensure that every member for which it waits has these entries, and that no transfer in progress
-    /// needs them.
+    /// The caller must ensure that it no longer needs these entries for a lagging member, or for a transfer in
+    /// progress.
     pub fn release(&mut self, group: GroupId, to: Index) -> Index {
         let state = self.groups.expect_mut(group);
         let to = to.min(state.checkpoint_covered);
@@ -74,8 +73,8 @@ impl<D: Disk> Log<D> {
         to
     }
 
-    /// Accounts for entries that a record in batch `sequence` removed from the index. Their segments stay in use until
-    /// that batch is covered.
+    /// Accounts for entries that were removed from the in-memory index, for example by a truncation. `sequence` is the
+    /// batch that records the removal. The entries' segments stay in use until that batch is covered.
     pub(super) fn retire_entries(&mut self, sequence: u64, removed: RemovedItems) {
         self.index_items -= removed.items;
         self.ledger
@@ -88,8 +87,8 @@ impl<D: Disk> Log<D> {
         self.groups.expect(group).checkpoint_covered
     }
 
-    /// Returns the position up to which the group's entries have been released. The pointer (the final record) of the
-    /// next checkpoint must contain this position.
+    /// Returns the group's *floor*: the position up to which its entries have been released. The group's next
+    /// checkpoint must record this position.
     #[must_use]
     pub fn floor(&self, group: GroupId) -> Position {
         self.groups.expect(group).floor
@@ -113,12 +112,14 @@ impl<D: Disk> Log<D> {
         holders.map(|(id, _)| id).collect()
     }
 
-    /// Finds the oldest full segment that checkpoints would help to free, and returns the groups that should take these
+    /// Finds the oldest full segment that new checkpoints would help to free. Returns the groups that should take these
     /// checkpoints, sorted by id. `applied` returns the index at which a group would take its checkpoint.
     ///
-    /// Two kinds of entries are ignored, because another checkpoint would only use up scarce space without freeing
-    /// them. Entries that the newest checkpoint already replaces remain only because other members need them. Entries
-    /// that have not been applied cannot be part of a checkpoint yet.
+    /// Only the oldest segment with entries of a group is considered for that group. The group is skipped if a
+    /// checkpoint would use up space without freeing its entries there:
+    ///
+    /// * Its newest checkpoint already replaces them, and they just have not been released.
+    /// * Some of them have not been applied, so a checkpoint cannot replace them yet.
     #[must_use]
     pub fn entry_holders(&self, applied: impl Fn(GroupId) -> Index) -> Vec<GroupId> {
         self.oldest_reclaimable(applied)
@@ -126,7 +127,7 @@ impl<D: Disk> Log<D> {
             .unwrap_or_default()
     }
 
-    /// Returns the groups that `entry_holders` describes, together with the number of their segment.
+    /// Returns the number of the segment that `entry_holders` selects, and the groups that it returns.
     fn oldest_reclaimable(
         &self,
         applied: impl Fn(GroupId) -> Index,
@@ -145,15 +146,15 @@ impl<D: Disk> Log<D> {
         Some((oldest, there.map(|(_, id)| *id).collect()))
     }
 
-    /// Returns all segments except the current segment, oldest first, each with the counts of its uses.
+    /// Returns the *full* segments, which are all but the current one, oldest first. Each comes with the counts of the
+    /// references that keep it in use.
     pub(super) fn full_segments(&self) -> impl Iterator<Item = (&LiveSegment<D::File>, UseCounts)> {
         let full = self.segments.len().saturating_sub(1);
         let full = self.segments.iter().take(full);
         full.map(|own| (&own.live, self.ledger.uses(own.live.name.number)))
     }
 
-    /// Returns the number of full segments that contain checkpoint records which are still needed, but no unreleased
-    /// entries.
+    /// Returns the number of full segments that contain needed checkpoint records, but no unreleased entries.
     #[must_use]
     pub fn checkpoint_only_segment_count(&self) -> usize {
         self.checkpoint_only_segments().count()
@@ -165,10 +166,11 @@ impl<D: Disk> Log<D> {
         held.map(|(live, _)| live.name.number)
     }
 
-    /// Returns groups that should rewrite their small checkpoints, because these checkpoints keep segments in use that
-    /// contain no unreleased entries. The result is empty unless rewriting would free at least `enough` segments.
+    /// Returns groups that should rewrite their small checkpoints, in order to free segments that hold checkpoints but
+    /// no unreleased entries. The result is empty unless rewriting would free at least `enough` segments.
     ///
-    /// The selected checkpoints fit into half a segment together. So an idle log does not rewrite them over and over.
+    /// The selected checkpoints total at most half a segment. This limit prevents an idle log from rewriting them over
+    /// and over.
     #[must_use]
     pub fn scattered_checkpoints(&self, enough: usize) -> Vec<GroupId> {
         let enough = enough.max(1);
@@ -205,8 +207,9 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Returns two things about the unused segments that must wait until older segments are freed: their number, and
-    /// the older segments that block them. The blockers are keyed by segment number, and come with their use counts.
+    /// Returns the number of blocked segments, and their *blockers*: the older segments in use that must be freed
+    /// first. The map gives the use counts of each blocker by its segment number. Only unused segments are counted as
+    /// blocked.
     pub(super) fn blocked_segments(&self) -> (usize, BTreeMap<u32, UseCounts>) {
         let (mut waiting, mut blockers, mut older) = (0, 0, Vec::new());
         for (live, uses) in self.full_segments() {
@@ -222,8 +225,7 @@ impl<D: Disk> Log<D> {
         (waiting, older.into_iter().collect())
     }
 
-    /// Returns the number of unused segments that are blocked by older segments, if any of `segments` is among the
-    /// blockers. Returns 0 otherwise.
+    /// Returns the number of all blocked segments if one of `segments` is a blocker, and 0 otherwise.
     pub(super) fn segments_blocked_by(&self, mut segments: impl Iterator<Item = u32>) -> usize {
         let (waiting, blockers) = self.blocked_segments();
         match segments.any(|segment| blockers.contains_key(&segment)) {
@@ -232,11 +234,11 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Returns the groups that have checkpoints in `blockers`, the segments that prevent `waiting` unused segments from
-    /// being freed.
+    /// Returns the groups that have checkpoint records in `blockers`. `waiting` is the number of segments that
+    /// `blockers` block.
     ///
-    /// The result is empty if rewriting these checkpoints is not worthwhile: if a blocker also contains unreleased
-    /// entries, or if the checkpoints are at least as large as the blocked segments.
+    /// The result is empty if rewriting these checkpoints is not worthwhile. That is the case if a blocker contains
+    /// unreleased entries, or if the checkpoints total at least the size of the blocked segments.
     fn blocking_checkpoints(
         &self,
         waiting: usize,
@@ -263,8 +265,8 @@ impl<D: Disk> Log<D> {
     /// Returns the groups that should take a checkpoint to free space or to vacate a damaged segment, sorted by id.
     /// `applied` returns the index at which a group can take a checkpoint, or zero if it cannot.
     ///
-    /// While space is plentiful, entries may normally take several times as much space as the checkpoints before they
-    /// trigger a new checkpoint. Otherwise large checkpoints would be rewritten again and again to free little space.
+    /// While space is plentiful, entries normally trigger a checkpoint only when they take several times the space of
+    /// the existing checkpoints. Otherwise large checkpoints would be rewritten again and again to free little space.
     #[must_use]
     pub fn groups_to_checkpoint(&self, applied: impl Fn(GroupId) -> Index) -> Vec<GroupId> {
         debug_assert_eq!(self.checkpoint_bytes, self.count_checkpoint_bytes());
@@ -275,9 +277,10 @@ impl<D: Disk> Log<D> {
             .trimmer
             .is_quiet_after_deletions();
         let (enough, least_bytes) = match self.space_level() {
-            // A few entries of the remaining groups must not keep the segments of deleted groups in use.
+            // Groups were deleted. Lower the thresholds, so that a few entries of other groups do not keep the deleted
+            // groups' segments in use.
             SpaceLevel::Free if is_idle_after_deletions => (1, self.checkpoint_bytes),
-            // Add 1 to the factor, because the segments with entries also contain obsolete checkpoints.
+            // The `+ 1` allows for obsolete checkpoints, which `entry_bytes` counts as if they were entries.
             SpaceLevel::Free => (
                 limits::SEGMENTS_BEFORE_CHECKPOINT,
                 self.checkpoint_bytes * (limits::CHECKPOINT_TRIGGER_FACTOR + 1),
@@ -291,8 +294,9 @@ impl<D: Disk> Log<D> {
         let has_entries = |uses: UseCounts| uses.entries > 0;
         let with_entries = self.full_segments().filter(|(_, uses)| has_entries(*uses));
         let with_entries = with_entries.count();
-        // `stuck` counts older segments with entries that no checkpoint can free, for example because a stopped machine
-        // has not applied them. They must not trigger checkpoints.
+        // Returns whether entries take enough space to justify checkpoints, not counting `stuck` segments. A segment is
+        // stuck if no checkpoint can free its entries, for example because a stopped state machine has not applied
+        // them.
         let is_much = |stuck: usize| {
             let stuck_bytes = stuck as u64 * self.segment_bytes;
             with_entries - stuck >= enough
@@ -320,14 +324,16 @@ impl<D: Disk> Log<D> {
         holders
     }
 
-    /// Recomputes the running total `checkpoint_bytes` from all groups, for a debug assertion.
+    /// Sums the checkpoint sizes of all groups. A debug assertion compares the sum with `self.checkpoint_bytes`.
     fn count_checkpoint_bytes(&self) -> u64 {
         let groups = self.groups.from(GroupId::SYSTEM);
         groups.map(|(_, group)| group.bytes_of_checkpoints()).sum()
     }
 
-    /// Estimates the space that ordinary entries take. This is the size of the segments in use, minus the checkpoints
-    /// and the segments that contain kept entries but no unreleased entries.
+    /// Estimates the space that ordinary entries take. It is the size of the segments in use, minus two amounts:
+    ///
+    /// * the size of the checkpoints;
+    /// * the size of the full segments that contain kept entries but no unreleased entries.
     #[must_use]
     pub fn entry_bytes(&self) -> u64 {
         let is_kept = |uses: &UseCounts| uses.kept > 0 && uses.entries == 0;
@@ -342,7 +348,8 @@ impl<D: Disk> Log<D> {
         self.segments.len()
     }
 
-    /// Returns the number of segments in the log's manifest (its on-disk list of segments), including spare segments.
+    /// Returns the number of segments in the manifest, the log's on-disk list of segments. This includes the *spares*,
+    /// which are empty segments that are ready for use.
     #[must_use]
     pub fn listed_segments(&self) -> usize {
         self.spares.state().borrow().listed_count()
@@ -376,8 +383,8 @@ impl<D: Disk> Log<D> {
         async move { Ok(disk.free_bytes(spares.directory()).await?.min(most)) }
     }
 
-    /// Allows the segments that were held for damaged groups to be freed. Call this when no damaged group needs its
-    /// records any more, because all damaged replicas have been replaced or discarded.
+    /// Allows the segments that were held for damaged groups to be freed, and forgets the lost segments. Call this once
+    /// no damaged group needs its records any more.
     pub fn release_held_segments(&mut self) {
         for segment in &mut self.segments {
             segment.live.is_held = false;
@@ -443,10 +450,10 @@ impl<D: Disk> Log<D> {
         behind.map_or(0, |behind| self.segments.len() - 1 - behind)
     }
 
-    /// Returns whether the segment at position `at` of `segments` may be freed.
+    /// Returns whether the segment at position `at` of `segments` may be freed. The caller checks the head records.
     ///
-    /// Unless the segment is the oldest, the end of its predecessor must have been recorded for the next manifest
-    /// (`is_end_recorded`). That lets recovery see that the segment was freed, and not lost.
+    /// Freeing a segment other than the oldest leaves a gap. Recovery must be able to tell that gap from a loss. So the
+    /// last batch of the preceding segment must already be recorded for the manifest (`is_end_recorded`).
     fn can_free(&self, at: usize) -> bool {
         let Some(segment) = self.segments.get(at) else {
             return false;
@@ -465,8 +472,9 @@ impl<D: Disk> Log<D> {
             && self.ledger.uses(name.number) == UseCounts::default()
     }
 
-    /// Called after each successful write, to act on the batches that have become covered. Their checkpoints and their
-    /// copies of kept entries take effect, and the records that they replace stop keeping segments in use.
+    /// Called after each successful write, to handle the batches that have become covered. The checkpoints and the
+    /// copies of kept entries in these batches take effect. Records that these batches made obsolete stop keeping
+    /// segments in use.
     pub(super) fn on_covered(&mut self) {
         let covered = self.commit.covered();
         let covered = if mutant::is(Mutant::ReleasedUncovered) {

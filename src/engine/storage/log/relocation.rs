@@ -1,27 +1,26 @@
-//! Copies kept entries out of a segment (log file) that is mostly garbage, so that the segment can be freed.
+//! Copies kept entries out of a segment (log file) that is mostly garbage, so that the segment can be freed. This is
+//! called *relocation*.
 //!
 //! A *kept entry* is a log entry that a state machine retains as part of its state. It may be needed for a long time,
 //! and a single kept entry would keep its whole segment in use. So such entries are appended again. The segment that
 //! they are copied from is the *source*.
 //!
-//! A batch of writes is *covered* once a later batch on disk records that it is durable. The copies replace the
-//! originals only when their batch is covered.
+//! The copies replace the originals only when their batch (disk write) is *covered*: a later durable batch records that
+//! it is durable.
 //!
-//! ```text
-//!   source   │ ··· 17 ······· 42 ···· │     current   │ ... copies(17, 42) │   once covered, the source can be freed
-//! ```
+//! The copies are wrapped in a `Relocated` record, which contains complete entries of one group, byte for byte. That
+//! record does not change the group's Raft log. Kept entries that are received from other members are stored in the
+//! same way.
 //!
-//! A record of copies contains complete entries of one group, byte for byte. It does not change the group's Raft log.
-//! Kept entries that are received from other members are stored in the same way.
+//! Some segments can be freed only after all older segments, for example because they contain a truncation. Such a
+//! segment is *blocked*. To unblock it, the kept entries of the oldest segment are copied out.
 //!
-//! Copying begins in any of these cases:
-//! * Segments that hold nothing needed but kept entries take more than twice the size of those entries. A few segments
-//!   (`KEPT_ALLOWANCE_SEGMENTS`) are not counted.
+//! The log looks for a source in any of these cases:
+//! * There is too much garbage. The log counts the unused blocked segments, and the segments that only kept entries
+//!   keep in use, and subtracts `KEPT_ALLOWANCE_SEGMENTS`. The garbage is too much if the rest takes more than twice
+//!   the size of those entries.
 //! * Space is short.
-//! * A segment with kept entries is damaged.
-//!
-//! Some segments can be freed only after all older segments, for example because they contain a truncation. Unused
-//! segments that are *blocked* in this way count as garbage too. To unblock them, the oldest segment is copied out.
+//! * A damaged segment has kept entries, or is blocked.
 
 use crate::limits::{KEPT_ALLOWANCE_SEGMENTS, KEPT_PIECE_BYTES, WRITE_UNIT_BYTES};
 use crate::storage::contents::LiveSegment;
@@ -42,15 +41,15 @@ use margay_types::mutant::{self, Mutant};
 /// The approximate number of bytes that each kept entry adds to a checkpoint, which lists the kept entries.
 const CHECKPOINT_BYTES_PER_ENTRY: u64 = 8;
 
-/// Limits the copying that is done to unblock segments while space is short. The kept entries of all possible sources
-/// must fit into `UNBLOCKING_COST_MAX * (blocked segments + 1)` segments. The limit does not apply at
-/// `SpaceLevel::Hard` and above, or if there is enough garbage to start copying anyway.
+/// Limits the cost of unblocking while space is short: about this many segments' worth of kept entries may be copied
+/// for each blocked segment. The limit does not apply at `SpaceLevel::Hard` and above, or if there is too much garbage
+/// anyway.
 const UNBLOCKING_COST_MAX: u64 = 4;
 
 /// A segment whose kept entries should be copied out.
 #[derive(Clone, Copy, Debug)]
 pub struct RelocationSource {
-    /// The number and generation of the segment.
+    /// The segment's file number, and its generation, which distinguishes reuses of the file.
     pub name: SegmentName,
     /// Whether the copying is urgent: much garbage has accumulated, space is short, or the segment is damaged.
     pub is_urgent: bool,
@@ -67,16 +66,16 @@ impl RelocationSource {
     }
 }
 
-/// The reason for writing copies of kept entries. It determines whether they may use the *reserve*, the log's last
-/// spare segment.
+/// The reason for writing copies of kept entries. It determines whether the copies may use the *reserve*. The reserve
+/// is the log's last *spare* (an empty, preallocated segment).
 #[derive(Clone, Copy, Debug)]
 pub enum RelocationReason {
     /// The entries are copied out of this segment in order to free it. They may use the reserve.
     Cleaning(SegmentName),
-    /// The entries belong to a checkpoint that this replica is receiving. They must not use the reserve.
+    /// The entries belong to a checkpoint that this replica is receiving or restoring. They must not use the reserve.
     Stream,
-    /// The entries replace damaged entries, or belong to an incoming checkpoint that lets a full log free space. They
-    /// may use half of the reserve.
+    /// The entries replace damaged entries. Also used for an incoming checkpoint that a full log needs in order to free
+    /// space. The entries may use half of the reserve.
     Repair,
 }
 
@@ -88,8 +87,12 @@ impl<D: Disk> Log<D> {
         KEPT_PIECE_BYTES.min(share.unwrap_or(usize::MAX))
     }
 
-    /// Selects the next segment whose kept entries should be copied out, among the segments that `is_ready` accepts.
-    /// Returns `None` if no copying is needed, or if there is no space for the copies.
+    /// Selects the next source among the segments that `is_ready` accepts. Returns `None` if no copying is needed, or
+    /// if there is no space for the copies.
+    ///
+    /// A damaged segment comes first, then the result of `best_source`, then the result of `blocking_source`. The
+    /// copying is urgent, among other cases, if the garbage exceeds its limit by one segment plus 1/16 of the kept
+    /// bytes.
     #[must_use]
     pub fn segment_to_clean(
         &self,
@@ -119,8 +122,8 @@ impl<D: Disk> Log<D> {
         let waiting = self.blocked_segments().0;
         let held = (sources.len() + waiting).saturating_sub(KEPT_ALLOWANCE_SEGMENTS);
         let excess = (held as u64 * self.segment_bytes).saturating_sub(2 * live_bytes);
-        // Unblocking a single segment may require copying all kept entries, because all older segments must be freed
-        // first.
+        // The cost of unblocking is estimated as the kept entries of all sources, because in the worst case they are
+        // all older than the blocked segment.
         let is_cheap =
             live_bytes <= (waiting as u64 + 1) * self.segment_bytes * UNBLOCKING_COST_MAX;
         let is_worth_all =
@@ -140,10 +143,10 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Returns the source with the highest score, which is its garbage multiplied by its age, divided by the bytes to
-    /// copy.
+    /// Returns the source with the highest score, `garbage * age / bytes to copy`, among those that are ready and would
+    /// free space.
     ///
-    /// While space is short, a source that cannot be freed before older segments qualifies only if it is nearly empty.
+    /// While space is short, a blocked source qualifies only if kept entries fill at most an eighth of it.
     fn best_source(
         &self,
         sources: &[(&LiveSegment<D::File>, SegmentUsage)],
@@ -166,12 +169,13 @@ impl<D: Disk> Log<D> {
         names.find(|name| is_ready(*name))
     }
 
-    /// Returns whether copying the kept entries out of a segment would gain enough space.
+    /// Returns whether copying the kept entries out of a segment would gain enough space. Two conditions must hold:
     ///
-    /// The segment must be sparse enough. It must also not be filled almost entirely with earlier copies that are all
-    /// still needed. Such a segment can look sparse, because large entries leave its end unused, but copying them again
-    /// would gain nothing. `relocated_bytes` detects this case: it is reset when an entry is removed from the segment,
-    /// so it counts only copies that are still needed.
+    /// * The segment is sparse. Its kept entries fill at most half of it, or 7/8 while space is short.
+    /// * The segment is not just a set of earlier copies that are all still needed. Such a segment can look sparse,
+    ///   because large entries leave its end unused, but new copies would take as much space. It is recognised by
+    ///   `usage.relocated_bytes`, the bytes copied into it since it last lost an entry. They amount to at least a third
+    ///   of the segment, and to 7/8 of the bytes written to it.
     fn would_free_space(&self, name: SegmentName, usage: SegmentUsage, is_short: bool) -> bool {
         let is_sparse = match is_short {
             true => self.relocation_bytes_max(usage.bytes) <= self.segment_bytes / 8 * 7,
@@ -186,17 +190,19 @@ impl<D: Disk> Log<D> {
                 || self.relocation_bytes_max(usage.relocated_bytes) < written_bytes() / 8 * 7)
     }
 
+    /// Returns whether `segment` is blocked, which means that older segments must be freed first.
     fn waits_for_older(&self, segment: &LiveSegment<D::File>) -> bool {
         let is_oldest = |oldest: &super::Segment<D::File>| oldest.live.name == segment.name;
         (segment.has_cancellations || self.frees_in_order)
             && !self.segments.front().is_some_and(is_oldest)
     }
 
-    /// Returns the oldest segment if it is in `sources` and it blocks a later segment that should be freed.
+    /// Returns the oldest segment, if it is in `sources` and should be freed to unblock a later segment.
     ///
-    /// A blocked segment should be freed in two cases:
+    /// That later segment must hold no needed records other than kept entries. It must also meet one of these
+    /// conditions:
     /// * It is damaged.
-    /// * `is_needed` is set, and copying its entries out would gain space.
+    /// * `is_needed` is set, and copying its kept entries out would gain space.
     fn blocking_source(
         &self,
         sources: &[(&LiveSegment<D::File>, SegmentUsage)],
@@ -212,14 +218,15 @@ impl<D: Disk> Log<D> {
         (is_blocked && sources.first()?.0.name == oldest).then_some(oldest)
     }
 
-    /// Returns an upper bound on the space that copies of `bytes` bytes take, including the overhead of their batches.
+    /// Returns an upper bound on the space that copies of `bytes` bytes take. Three write units are allowed for the
+    /// overhead of each batch.
     fn relocation_bytes_max(&self, bytes: u64) -> u64 {
         let batches = bytes / self.kept_piece_bytes().min(self.options.batch_bytes_max) as u64;
         bytes + (batches + 1) * 3 * WRITE_UNIT_BYTES as u64
     }
 
-    /// Estimates the size of the largest checkpoint among the groups with kept entries. Space for it must remain,
-    /// because only a checkpoint can free kept entries.
+    /// Estimates the size of the largest checkpoint among the groups with kept entries. Copying must leave this much
+    /// space free, because the log learns only from a checkpoint which kept entries are garbage.
     fn kept_checkpoint_bytes_max(&self) -> u64 {
         let sizes = self.kept.groups().map(|(id, addresses)| {
             let listed = addresses.len() as u64 * CHECKPOINT_BYTES_PER_ENTRY;
@@ -228,15 +235,13 @@ impl<D: Disk> Log<D> {
         sizes.max().unwrap_or(0)
     }
 
-    /// Recomputes `added_reserve`, the number of extra spares (empty, preallocated segments). They are in addition to
-    /// the base spares, which include the reserve. A log that lacks the extra spares and cannot grow refuses ordinary
-    /// commands.
+    /// Recomputes `added_reserve`, the number of spares that the log wants in addition to its usual ones. A log that
+    /// lacks these extra spares and cannot grow refuses ordinary commands.
     ///
-    /// The number is the sum of:
-    /// * one spare for copies, if the log has kept entries;
-    /// * the spares for checkpoints. Their number is the size of the largest checkpoint of a group with kept entries,
-    ///   in segments and rounded down. If the next checkpoints of all groups need more (`checkpoint_reserve`), that
-    ///   number is used instead.
+    /// There is one extra spare for copies, if the log has had kept entries. The others are for checkpoints. Their
+    /// number is the greater of:
+    /// * the number of whole segments that the largest checkpoint of a group with kept entries fills;
+    /// * `checkpoint_reserve`, the number that the next checkpoints of all groups need.
     pub(super) fn adjust_reserve(&mut self) {
         let for_checkpoint = self.kept_checkpoint_bytes_max() / self.segment_bytes;
         let for_relocation = usize::from(self.keeping_groups().next().is_some());
@@ -269,10 +274,11 @@ impl<D: Disk> Log<D> {
             .map(|(id, _)| id)
     }
 
-    /// Continues the search for the kept entries in `source`, and examines at most `scanned_max` addresses.
+    /// Continues the search for the kept entries in `source`. The search scans the addresses of kept entries, including
+    /// some in other segments, and pauses after `scanned_max` addresses.
     ///
-    /// Calls `take` with the group, the id and the size of each entry that it finds. The search pauses when `take`
-    /// returns `false`.
+    /// Calls `take` with the group, the id and the size of each entry that it finds in `source`. The search also pauses
+    /// when `take` returns `false`.
     pub fn search_source(
         &self,
         source: &mut RelocationSource,
@@ -315,7 +321,7 @@ impl<D: Disk> Log<D> {
     /// had already failed.
     ///
     /// # Errors
-    /// Fails if appending a record fails although the check for space has passed.
+    /// Fails if a record cannot be appended even though there was space for it.
     pub fn write_relocated(
         &mut self,
         group: GroupId,

@@ -1,8 +1,10 @@
 //! Writes the records that repair a damaged replica, and adds the repaired replica to the running log.
 //!
-//! If recovery finds that a replica has lost records, the replica is not added to the log's groups, so the ordinary
-//! append methods cannot be used for it. Its missing entries are appended here without being indexed. Once the replica
-//! is complete, `adopt_group` adds it.
+//! If recovery finds that a group's replica has lost records, it does not add that group to the log. The ordinary
+//! append methods therefore cannot be used for it. The methods here append its missing records without updating the
+//! in-memory index. Once the replica is complete, `adopt_group` adds it.
+//!
+//! The log writes records in *batches*, and stores the batches in *segments* (files).
 
 use crate::storage::contents::GroupContents;
 use crate::storage::device::disk::Disk;
@@ -29,7 +31,7 @@ pub(in crate::storage) struct RewrittenEntry {
 }
 
 impl<D: Disk> Log<D> {
-    /// Appends an exact copy of an entry. The entry's group is damaged, and so is not yet in this log.
+    /// Appends an exact copy of an entry that a damaged replica has lost.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
@@ -68,15 +70,15 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Prevents the current segment from being freed, because a damaged group needs the record that was just appended.
-    /// The log's usual count of needed records does not include damaged groups.
+    /// Prevents the current segment from being freed, because a damaged replica needs the record that was just
+    /// appended. The log's reference counts do not protect that record, because the replica has not been added yet.
     fn hold_last_segment(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
         segment.live.is_held = true;
     }
 
-    /// Records that an operator accepts the losses of a damaged replica. Appends a truncation at `from`, and a record
-    /// that makes recovery ignore the group's earlier losses.
+    /// Records that an operator accepts the losses of a damaged replica. Appends two records: a truncation that removes
+    /// the entries from index `from` on, and a record that makes recovery ignore the replica's earlier losses.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
@@ -102,9 +104,8 @@ impl<D: Disk> Log<D> {
         self.add_group(contents);
         self.groups.expect_mut(id).disk_only_up_to = self.commit.durable();
         self.update_reservations();
-        // Each segment repeats every group's term and vote in a *head record*, so that older segments can be freed.
-        // None was written for this group while it was damaged. So free no segment until the head records have been
-        // written again.
+        // An old segment may be freed only after a newer one repeats every group's term and vote in *head records*. The
+        // existing head records omit this group. So mark them as incomplete, and write them again.
         for segment in &mut self.segments {
             segment.heads_complete = None;
         }

@@ -1,5 +1,5 @@
-//! Reads a byte range of a segment with the alignment that direct I/O requires, and caches reads that were only partly
-//! consumed.
+//! Reads a byte range of a segment (log file) with the alignment that direct I/O requires. Also caches reads that were
+//! only partly consumed.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::device::block::Block;
@@ -13,7 +13,7 @@ use std::rc::Rc;
 /// The maximum number of reads in an `ItemReadCache`. Beyond this, the oldest read is dropped.
 const CACHED_READS_MAX: usize = 4;
 
-/// A byte range of a segment. The segment's file is not reused while the span exists.
+/// A byte range of a segment. `_pin` prevents the segment's file from being reused while the span exists.
 #[derive(Clone)]
 pub(super) struct SegmentSpan<F> {
     pub(super) file: F,
@@ -33,8 +33,8 @@ impl<F: Clone> SegmentSpan<F> {
         }
     }
 
-    /// Reads the span, extended to aligned boundaries. Returns the block, and the offset in the block at which the span
-    /// starts.
+    /// Reads the span, extended to aligned boundaries. Returns the buffer (a `Block`), and the offset in it at which
+    /// the span starts.
     pub(super) async fn read<D: Disk<File = F>>(
         &self,
         disk: &D,
@@ -67,8 +67,9 @@ type AlignedRead = (Block, usize);
 
 /// Caches disk reads of which the caller has consumed only a part.
 ///
-/// An `IndexItem` locates a group's entries in one batch (disk write) as a whole, so they are always read together.
-/// Without this cache, sending a large batch to a follower in thirty pieces would read the batch thirty times.
+/// The key is an `IndexItem`, which gives one byte range for a group's entries in one batch (disk write). That whole
+/// range must be read to get any of these entries. Without this cache, sending them to a follower in thirty pieces
+/// would read the range thirty times.
 #[derive(Clone, Default)]
 pub(in crate::storage) struct ItemReadCache(Rc<RefCell<VecDeque<(IndexItem, AlignedRead)>>>);
 

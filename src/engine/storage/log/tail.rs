@@ -1,22 +1,18 @@
-//! Manages the end of the log: opens and closes batches, switches to the next segment, and submits batches to the disk.
+//! Manages the end of the log: opens and closes batches, switches to the next segment (log file), and submits batches
+//! to the disk.
 //!
-//! A *batch* holds the records of one disk write. The *open* batch accepts new records. A *full* batch accepts no more,
-//! and waits for a *write slot*, because only a few writes may be in flight at a time.
+//! A *batch* holds the records of one disk write. The *open* batch accepts new records. A *full* batch accepts no more.
+//! It waits for a *write slot*, because only a few writes may be in flight at a time.
 //!
-//! ```text
-//!   segment 7                                      segment 9 (a spare)
-//!   ┌────┬─────┬─────────┬──────────┬─ ─ ─ ─┐      ┌────┬─ ─ ─ ─
-//!   │    │ ... │ written │ full     │ open  │      │    │ the next batch, if it does not fit in segment 7
-//!   └────┴─────┴─────────┴──────────┴─ ─ ─ ─┘      └────┴─ ─ ─ ─
-//!                          waits for a write slot
-//! ```
+//! A segment holds written batches, then full batches, then the open batch. If the next batch does not fit, the log
+//! switches to a *spare*: an empty, preallocated segment.
 //!
 //! A batch gets its segment and offset when it opens, because the in-memory index stores the addresses of entries as
 //! soon as they are appended. If a batch fills up before a slot is free, the next batch opens directly after it.
 //!
-//! The exact size of the full batch is not known at that point. Its *witness*, which describes the earlier batches that
-//! have become durable, is added only when the batch is written. So the log assumes the largest possible witness, and
-//! later pads the batch to exactly the assumed length.
+//! The exact size of the full batch is not known at that point, because it still lacks its *witness*. The witness is a
+//! record that describes the earlier batches that have become durable, and is added when the batch is written. So the
+//! log assumes the largest possible witness, and later pads the batch to the assumed length.
 
 use crate::limits;
 use crate::storage::batches::group_commit::WriteKind;
@@ -43,7 +39,8 @@ impl<D: Disk> Log<D> {
     /// Returns a batch with space for a record of `record_bytes` bytes: the open batch if the record fits, otherwise a
     /// new batch.
     ///
-    /// If no batch can be opened, the whole log fails, because the caller has already changed its own state.
+    /// If no batch can be opened, the log fails permanently. The caller has already changed its own state as if the
+    /// record were appended.
     #[inline(always)]
     pub(super) fn open_for(&mut self, record_bytes: usize) -> Result<&mut OpenBatch, StorageError> {
         self.check_not_failed()?;
@@ -55,6 +52,7 @@ impl<D: Disk> Log<D> {
         Ok(&mut open.batch)
     }
 
+    /// Closes the open batch, and opens a new batch with space for a record of `record_bytes` bytes.
     #[cold]
     #[inline(never)]
     fn open_next(&mut self, record_bytes: usize) -> Result<(), StorageError> {
@@ -79,8 +77,8 @@ impl<D: Disk> Log<D> {
 
     /// Closes the open batch to new records, and queues it as a full batch.
     ///
-    /// Many small records can fill a batch's directory (its list of records) while most of its memory block is still
-    /// unused. That memory is left for the next batch.
+    /// A batch is also full when its directory (the table that locates its records) is full. Much of its memory block
+    /// may then be unused, and that part is left for the next batch.
     fn close_open_batch(&mut self) {
         let Some(mut open) = self.open.take() else {
             return;
@@ -92,6 +90,7 @@ impl<D: Disk> Log<D> {
         self.full.push_back(open);
     }
 
+    /// Creates the next batch, with space for a record of `record_bytes` bytes. Switches to a spare if necessary.
     fn new_batch(&mut self, record_bytes: usize) -> Result<PendingBatch, StorageError> {
         let witness_bytes = self.witness_bytes_max();
         let least = OpenBatch::bytes_min(record_bytes, witness_bytes);
@@ -131,13 +130,12 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Returns whether the log should switch to a spare (an empty, preallocated segment) before the current segment is
-    /// full. There are two reasons:
+    /// Returns whether the log should switch to a spare before the current segment is full. It should in two cases:
     ///
-    /// * The current segment is damaged, and the spare is not the last one.
-    /// * The current segment was never filled with zeros, and a zero-filled spare is ready. Durable writes to a
-    ///   zero-filled segment are faster. The log still uses a part of the current segment first, because an almost
-    ///   empty segment takes as much disk space as a full segment.
+    /// * The current segment is damaged, and more than one spare is ready.
+    /// * The current segment was not filled with zeros in advance, and a zero-filled spare is ready. Durable writes to
+    ///   a zero-filled segment are faster. This switch waits until a share of the current segment is used, so that its
+    ///   disk space is not all wasted.
     fn should_leave_segment(&self) -> bool {
         let segment = self.segments.back().expect("a log writes to a segment");
         let is_damaged = self.damaged_segments.contains(&segment.live.name.number);
@@ -149,8 +147,8 @@ impl<D: Disk> Log<D> {
             && self.spares.state().borrow().has_filled()
     }
 
-    /// Returns an upper bound on the size of the next batch's witness. It assumes that the witness describes all
-    /// earlier batches that no witness describes yet, and is capped at `LogOptions::witness_bytes_max`.
+    /// Returns an upper bound on the size of the next batch's witness. In the worst case, that witness describes every
+    /// batch that no earlier witness has described. The bound is capped at `LogOptions::witness_bytes_max`.
     fn witness_bytes_max(&self) -> usize {
         let full = self.full.iter();
         let full = full.map(|full| ITEM_HEADER_BYTES + full.batch.directory_bytes());
@@ -158,8 +156,8 @@ impl<D: Disk> Log<D> {
         bytes.min(self.options.witness_bytes_max())
     }
 
-    /// Returns memory for a batch of at least `least` bytes. Reuses the rest of the previous batch's block if that is
-    /// large enough, and at least a quarter of a block.
+    /// Returns memory for a batch of at least `least` bytes. Prefers the unused part of the previous batch's block, if
+    /// the batch fits there and that part is at least a quarter of a block.
     fn take_block(&mut self, least: usize) -> Result<Block, StorageError> {
         let wanted = (least + limits::SEGMENT_HEADER_BYTES).max(self.options.block_bytes() / 4);
         if let Some(rest) = self
@@ -177,8 +175,8 @@ impl<D: Disk> Log<D> {
         self.pool.try_take().ok_or(StorageError::OutOfSpace)
     }
 
-    /// Makes a spare segment the current segment. The manifest (the log's list of segments) already lists the spare, so
-    /// it need not be written.
+    /// Makes a spare the current segment. The manifest (the on-disk list of segments) need not be rewritten first,
+    /// because it already lists the spare.
     fn switch_segment(&mut self) -> Result<(), StorageError> {
         let spare = self.spares.state().borrow_mut().take_ready();
         let spare = spare.ok_or(StorageError::OutOfSpace)?;
@@ -207,8 +205,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Completes a batch with its header and witness, and submits it to the disk. If `is_full` is set, the batch was
-    /// closed earlier, and is padded to the length that was assumed then.
+    /// Completes a batch with its header and witness, and submits it to the disk. `is_full` says that the batch was
+    /// closed earlier. It is then padded to the length that was assumed when it was closed.
     pub(super) fn write(&mut self, pending: PendingBatch, kind: WriteKind, is_full: bool) {
         let witness = self.commit.take_witness();
         let context = SealContext {
@@ -257,10 +255,11 @@ impl<D: Disk> Log<D> {
             .write_durable(&file, sealed.write_offset, sealed.write, token);
     }
 
-    /// Records the range of batches in each full segment, for the next write of the manifest.
+    /// Records the range of batches in each segment that the log has finished writing, for the next write of the
+    /// manifest.
     ///
-    /// A segment is recorded only after its last batch is durable. If the manifest named a batch that a crash then
-    /// lost, recovery would mistake the loss for damage.
+    /// A segment is recorded only after its last batch is durable. Otherwise the manifest could name a batch that a
+    /// crash then loses, and recovery would mistake that harmless loss for damage.
     pub(super) fn note_full_segments(&mut self) {
         let durable = self.commit.durable();
         let (full, open) = (&self.full, &self.open);

@@ -1,14 +1,15 @@
-//! Keeps recently written batches (disk writes of the log) in memory, so that entries can be sent to followers and
-//! applied without reading the disk.
+//! Keeps recently written batches in memory, so that entries can be applied and sent to followers without reading the
+//! disk. A *batch* is one disk write of the log, and is numbered by its *sequence*. It is *open* while it accepts
+//! records, and *sealed* when it is submitted to the disk.
 //!
-//! Entries are *lent*: the caller gets slices that share the batch's memory.
+//! Entries are *lent*: the caller gets reference-counted slices that share the batch's memory.
 //!
-//! A batch lists its records in *runs*. A run of entries has consecutive indexes of one group and term. One group can
-//! have several runs in a batch, and they form a linked list: an `IndexItem` names the first run, and `next_runs` gives
-//! the successor of each run.
+//! A batch lists its records in *runs*. A run of entries has consecutive indexes of one group and term. An `IndexItem`
+//! describes a group's entries of one term in one batch, which may be spread over several runs. These runs form a
+//! linked list that starts at `IndexItem::first_run` and continues through `next_runs`.
 //!
-//! When the cache exceeds its limit, the oldest batches are evicted, but only after they are durable. Slices of an
-//! evicted batch stay readable, because they keep its memory block alive.
+//! To free memory, the log evicts the oldest batches, but only after they are durable. Slices of an evicted batch stay
+//! readable, because they keep its memory alive.
 
 use crate::storage::batches::open_batch::{NO_RUN, OpenBatch, SealedBatch};
 use crate::storage::device::block::Slice;
@@ -23,6 +24,7 @@ struct CachedBatch {
     sequence: u64,
     bytes: Slice,
     runs: Vec<Run>,
+    /// For each run, the position in `runs` of the next run in its linked list, or `NO_RUN`.
     next_runs: Vec<u32>,
 }
 
@@ -61,7 +63,8 @@ impl BatchCache {
         self.cached_bytes
     }
 
-    /// Evicts the oldest batch if its sequence is at most `durable`. Returns whether a batch was evicted.
+    /// Evicts the oldest batch if it is durable. `durable` is the sequence of the newest durable batch. Returns whether
+    /// a batch was evicted.
     pub(crate) fn evict_oldest(&mut self, durable: u64) -> bool {
         let Some(oldest) = self.batches.pop_front_if(|batch| batch.sequence <= durable) else {
             return false;
@@ -70,7 +73,7 @@ impl BatchCache {
         true
     }
 
-    /// Returns access to the entries of batch `sequence`, if that batch is cached.
+    /// Returns a lender for the entries of batch `sequence`, if that batch is cached.
     pub(crate) fn lender(&self, sequence: u64) -> Option<BatchLender<'_>> {
         let oldest = self.batches.front()?.sequence;
         let at = usize::try_from(sequence.checked_sub(oldest)?).ok()?;
@@ -118,8 +121,10 @@ impl<'a> BatchLender<'a> {
         }
     }
 
-    /// Adds the wanted entries of `item` to `lent`, up to the size limit of `lent`. `wanted` holds the first and the
-    /// last wanted index. Returns whether the caller should continue with the next item.
+    /// Adds to `lent` those entries of `item` that are in the inclusive range `wanted`.
+    ///
+    /// Returns `true` if the caller should continue with the next item. Returns `false` if the last wanted entry has
+    /// been added, or if the next entry would exceed the size limit of `lent`.
     pub(crate) fn lend(
         &self,
         item: &IndexItem,
@@ -159,22 +164,23 @@ impl<'a> BatchLender<'a> {
     }
 }
 
-/// Entries of one group, which share the memory of the batches that contain them. The records are in index order.
+/// Entries of one group, in index order. They are held in *pieces*, slices that share the memory of the log's cached
+/// writes.
 #[derive(Clone, Debug)]
 pub struct CachedEntries {
-    /// The first slice of entries. It is stored inline to avoid an allocation, because it is nearly always the only
-    /// slice.
+    /// The first piece. It is stored inline to avoid an allocation, because it is nearly always the only piece.
     first: Option<Slice>,
     others: Vec<Slice>,
     /// The total size of the entries, in bytes.
     pub bytes: usize,
     /// The index of the last entry.
     pub last: Index,
+    /// The size limit for `bytes`. Only a single oversized entry may exceed it.
     bytes_max: usize,
 }
 
 impl CachedEntries {
-    /// Creates an empty result. `before` is the index that precedes the first wanted entry.
+    /// Creates an empty list of entries. `before` is the index that precedes the first wanted entry.
     pub(crate) fn new(before: Index, bytes_max: usize) -> Self {
         Self {
             first: None,
@@ -185,7 +191,7 @@ impl CachedEntries {
         }
     }
 
-    /// Returns the slices that hold the entries, in order. Each slice consists of complete records.
+    /// Returns the pieces, in order. Each piece consists of complete records.
     pub fn pieces(&self) -> impl Iterator<Item = &Slice> {
         self.first.iter().chain(&self.others)
     }
@@ -243,8 +249,8 @@ impl CachedEntries {
     }
 }
 
-/// Returns the size of the record at offset `at` of `run`. The bytes were not read from disk, so the record is not
-/// verified.
+/// Returns the total size of the record at offset `at` of `run`. Bytes 4 to 6 of a record hold the length of its
+/// payload, in little-endian order. The checksum is not verified, because the bytes were not read from disk.
 fn size_at(run: &Slice, at: usize) -> usize {
     let length = run
         .get(at + 4..at + 7)

@@ -1,11 +1,11 @@
-//! The state that a shard's log keeps in memory for each group: the identity of the replica, its hard state, and the
-//! addresses of its entries and checkpoints.
+//! The state that a log keeps in memory for each Raft group: the identity of the local replica, its hard state, and the
+//! disk addresses of its entries and checkpoints. All groups of a shard (one core of a node) share one log.
 //!
-//! The log is written in *batches*, each of which is one durable write and is numbered by its *sequence*. Batches are
-//! stored in files called *segments*.
+//! The log is written in *batches*, each of which is one durable write and is numbered by its *sequence*. A batch is
+//! *open* while it accepts records. Batches are stored in files called *segments*.
 //!
-//! A checkpoint (snapshot) is stored as *chunks*, followed by a *pointer* record that completes it. Once a checkpoint
-//! replaces entries, they can be *released*, so that their segments can be freed.
+//! A checkpoint (snapshot) is stored as *chunks*, followed by a *pointer* record that completes it. The entries that a
+//! checkpoint replaces can be *released*: the log forgets them, so that their segments can be freed.
 
 use crate::storage::batches::open_batch::NO_RUN;
 use crate::storage::contents::{GroupContents, RecordAddress, ReplicaIdentity, StoredCheckpoint};
@@ -18,9 +18,10 @@ use margay_types::{GroupId, Index};
 /// A checkpoint that is being written, and has no pointer yet.
 #[derive(Debug)]
 pub(crate) struct NextCheckpoint {
+    /// The index of the last entry that the checkpoint includes.
     pub(crate) at: Index,
-    /// The number of checkpoints that the replica has received from outside, rather than taken itself. If this
-    /// checkpoint is being received, it counts too.
+    /// The number of checkpoints that the replica has received from outside, rather than taken itself. Includes this
+    /// checkpoint, if it is being received.
     pub(crate) stream_epoch: u64,
     pub(crate) chunks: Vec<RecordAddress>,
     /// The total size of the chunks written so far.
@@ -29,41 +30,42 @@ pub(crate) struct NextCheckpoint {
 
 /// The log's state for one group.
 ///
-/// The fields are laid out in declaration order. The fields that every entry needs are within two cache lines, because
-/// with thousands of groups, a group's state is rarely in the CPU cache.
+/// With thousands of groups, a group's state is rarely in the CPU cache. So `repr(C)` fixes the order of the fields,
+/// and those needed for every entry come first, within two cache lines.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct GroupLog {
     /// Position of the last entry, or of the checkpoint if there are no entries after it.
     pub(crate) last: Position,
-    /// The number of the run (a sequence of adjacent records in a batch) that contains the group's newest entry.
-    /// Meaningful only while that batch is open. [`NO_RUN`] if the next entry must start a new index item.
+    /// Which run (range of adjacent records) of the open batch contains the group's newest entry. Meaningless if that
+    /// entry is in an older batch. [`NO_RUN`] forces the next entry to start a new item in `tail`.
     pub(crate) last_run: u32,
-    /// The position of the group's element in `PendingBatch::waiting` of batch `write_sequence`. That list holds the
-    /// writes to report when the batch is durable.
+    /// The group's position in `PendingBatch::waiting` of batch `write_sequence`. That list holds the writes to report
+    /// when the batch is durable.
     pub(crate) write_slot: u32,
     /// The sequence of the batch whose completion makes the group's newest write durable.
     pub(crate) write_sequence: u64,
-    /// Entries in batches up to this sequence must be read from disk, even if the batch is cached. Set for a repaired
-    /// replica, whose index cannot locate entries within cached batches.
+    /// Entries in batches up to this sequence must be read from disk, even if the batch is cached. Set when a damaged
+    /// replica has been repaired, because its `tail` then cannot locate entries within cached batches.
     pub(crate) disk_only_up_to: u64,
-    /// The addresses of the group's entries.
+    /// The lookup table from the index of each entry to its disk address.
     pub(crate) tail: TailIndex,
     pub(crate) hard_state: HardState,
-    /// The position of the last released entry. Its term is remembered because another member's log may end exactly
-    /// there.
+    /// The position up to which entries have been released. The term is needed to replicate to a member whose log ends
+    /// exactly there.
     pub(crate) floor: Position,
     /// The indexes of the configuration entries, in ascending order.
     pub(crate) configurations: Vec<Index>,
+    /// The newest complete checkpoint.
     pub(crate) checkpoint: StoredCheckpoint,
     /// The size of `checkpoint`, in bytes.
     pub(crate) checkpoint_bytes: u64,
-    /// The index up to which entries may be released. It is that of the newest checkpoint which a later batch has
-    /// confirmed as durable.
+    /// The index of the newest checkpoint that is *covered*, which means that a later batch has confirmed it as
+    /// durable. Entries may be released only up to this index.
     pub(crate) checkpoint_covered: Index,
     pub(crate) next_checkpoint: Option<NextCheckpoint>,
     pub(crate) identity: ReplicaIdentity,
-    /// The encoded record of what the replica remembers about the other members, as last written.
+    /// What the replica remembers about the other members, encoded as in the last `Recollections` record.
     pub(crate) recollections: Vec<u8>,
 }
 
@@ -106,7 +108,8 @@ impl GroupLog {
         group
     }
 
-    /// Sets the group's recovery number after a forced recovery.
+    /// Sets the replica's recovery number. Called after a *forced recovery*, in which an operator makes a group
+    /// continue without its quorum.
     pub(crate) fn on_recovered(&mut self, number: u32) {
         self.identity.recovery_number = number;
     }
@@ -117,7 +120,8 @@ impl GroupLog {
         pointer.map_or(Index::ZERO, |pointer| pointer.at.index)
     }
 
-    /// Returns the group's current head record: the summary of its state that the log repeats in every segment.
+    /// Returns the group's *head record*, a summary of its current state. The log writes this record again in each new
+    /// segment.
     pub(crate) fn head(&self) -> HeadRecord {
         let pointer = self.checkpoint.pointer;
         HeadRecord {
@@ -158,10 +162,10 @@ impl GroupLog {
         removed
     }
 
-    /// Releases the entries up to `to`.
+    /// Releases the entries up to `to`, and returns what was removed from `tail`.
     ///
-    /// The next recovery must be able to find the term at `to`. Unless the newest checkpoint is exactly at `to`, only
-    /// the entry itself records that term, so the entry at `to` is retained.
+    /// The entry at `to` itself stays in `tail`, because recovery after a restart needs its term. The exception is when
+    /// the newest checkpoint is exactly at `to`, since its pointer records that term.
     pub(crate) fn release(&mut self, to: Index) -> RemovedItems {
         if to <= self.floor.index {
             return RemovedItems::default();
@@ -173,6 +177,7 @@ impl GroupLog {
             self.floor.index == to,
             "entries are released up to {to}, which is not held"
         );
+        // Keep the newest configuration at or before `to`, and all later ones.
         let in_force = self.configurations.partition_point(|index| *index <= to);
         self.configurations.drain(..in_force.saturating_sub(1));
         let removed_to = if pointer_position.is_some() {
@@ -189,11 +194,11 @@ impl GroupLog {
         self.tail.stretches().map(|stretch| stretch.segment)
     }
 
-    /// Checks whether a checkpoint at index `next()` would free the group's entries in the oldest segment that has any.
-    /// If so, returns the sequence of the group's first batch in that segment, and the segment's number.
+    /// Considers the oldest segment that holds entries of this group, and checks whether a new checkpoint would let the
+    /// group release all of them. `next` returns the index that the new checkpoint would have.
     ///
-    /// Returns `None` if the segment has an entry after `next()`, because the segment would stay in use. Also returns
-    /// `None` if the newest checkpoint already replaces these entries, because another checkpoint would not help.
+    /// If so, returns the sequence of the group's first batch in that segment, and the segment's number. Returns `None`
+    /// if the new checkpoint would not include all of these entries, or if the existing checkpoint already does.
     pub(crate) fn freeable_segment(&self, next: impl FnOnce() -> Index) -> Option<(u64, u32)> {
         let oldest = self.tail.stretches().next()?;
         let there = self.tail.stretches();
@@ -259,7 +264,7 @@ impl GroupLogs {
         self.groups.len()
     }
 
-    /// Returns the groups whose ids are at least `from`, in ascending order.
+    /// Iterates over the groups, in ascending order of ids, starting at id `from`.
     pub(crate) fn from(&self, from: GroupId) -> impl Iterator<Item = (GroupId, &GroupLog)> {
         self.groups.from(from).map(|(id, group)| (id, &**group))
     }

@@ -1,13 +1,11 @@
-//! A map from group ids to values. It finds one of thousands of groups without a search, by indexing a two-level array.
+//! A map from the ids of Raft groups to values. It finds one of thousands of groups without a search, by indexing a
+//! two-level array.
 //!
-//! ```text
-//!   ids      0 .. 63   64 .. 127   128 .. 191   192 .. 255
-//!   pages    ■ ■ □ ■   ■ ■ ■ ■     none         □ ■ □ □        a page has a slot for each of its ids
-//! ```
+//! The first level is a list of *pages*. Each page has one slot for each of 64 consecutive ids, and is allocated when
+//! the first of them is inserted. Little space is wasted, because group ids are assigned by counting up from 0.
 //!
-//! Group ids are assigned by counting up from 0, so the ids in use are close together. A lookup touches two cache
-//! lines: one in the list of pages, and one in the page. With a thousand groups, the list is small enough to stay in
-//! the CPU cache.
+//! A lookup touches two cache lines: one in the list of pages, and one in the page. With a thousand groups, the list is
+//! small enough to stay in the CPU cache.
 
 use margay_types::GroupId;
 
@@ -38,6 +36,7 @@ fn slot_of(group: GroupId) -> (usize, usize) {
     (number / PAGE_IDS, number % PAGE_IDS)
 }
 
+/// Returns the id that belongs to slot `at` of a page. This is the inverse of `slot_of`.
 #[inline]
 fn group_at(page: usize, at: usize) -> GroupId {
     let number = u32::try_from(page * PAGE_IDS + at).expect("pages are made for ids");
@@ -59,7 +58,8 @@ impl<T> GroupTable<T> {
         self.get(group).is_some()
     }
 
-    /// Sets the value of a group, and returns the previous value.
+    /// Sets the value of a group, and returns the previous value. Panics for `GroupId::LOG`, a reserved id that denotes
+    /// no real group.
     pub(crate) fn insert(&mut self, group: GroupId, value: T) -> Option<T> {
         assert!(group < GroupId::LOG, "group {group} is the log itself");
         let (page, at) = slot_of(group);
@@ -85,6 +85,7 @@ impl<T> GroupTable<T> {
         self.count
     }
 
+    /// Iterates over all groups in ascending order. `GroupId::SYSTEM` is the lowest id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (GroupId, &T)> {
         self.from(GroupId::SYSTEM)
     }

@@ -1,25 +1,29 @@
-//! The in-memory index that finds a group's entries in the shard's log. It indexes the group's *tail*: the consecutive
-//! entries from the oldest unreleased entry to the last.
+//! `TailIndex`, the in-memory table that finds a Raft group's entries on disk.
 //!
-//! The index has one *item* for the group's entries of one term in one batch (one disk write). Consecutive items of the
-//! same term and segment form a *stretch*:
+//! Many groups share one log. The log is written in *batches*, each of which is one disk write and is numbered by its
+//! *sequence*. Batches are stored in files called *segments*. Old entries are *released* (forgotten) after a snapshot,
+//! and the remaining entries are the group's *tail*.
+//!
+//! The table has one *item* for the group's entries of one term in one batch. Consecutive items of the same term and
+//! segment form a *stretch*. For example:
 //!
 //! ```text
-//!  entries    5 6 7 │ 8 9 │ 10 11 12 13 │ 14
-//!  items      batch 3 batch 4  batch 6    batch 7 (open)     newest last
-//!  stretches  └─ segment 1 ─┘ └──── segment 2, term 4 ────┘
+//!  entries     5 6 7   │ 8 9     │ 10 11 12 │ 13 14
+//!  items       batch 3 │ batch 4 │ batch 6  │ batch 7
+//!  stretches   segment 1, term 4 │ segment 2, term 4
 //! ```
 //!
-//! An item describes the range of a segment from its first to its last entry. Records of other groups may lie in
-//! between, so a reader must select records by group and index. A batch that is still in memory lists its records in
-//! *runs* of adjacent records. The item names its first run, and the batch links the item's other runs.
+//! An item gives the byte range of the segment from its first to its last entry. Records of other groups may lie in
+//! between, so a reader must select records by group and entry index.
 //!
-//! While a member is down, the entries that it lacks are not released, and each of a thousand groups may add an item
-//! for every batch. So a stored item takes only 16 bytes. Its numbers are relative to its stretch, which holds the
-//! values that all its items share. The stretches alone show which segments a group uses.
+//! A batch that is still in memory lists its records in *runs* of adjacent records. An item stores the number of its
+//! first run, from which the batch's own links lead to the item's other runs.
 //!
-//! Invariants: the entries of a stretch are consecutive. In a running group, all entries of the index are consecutive,
-//! and their terms never decrease. Only recovery handles indexes with gaps.
+//! Items can be numerous: each of a thousand groups may add one for every batch, and a lagging member delays their
+//! release. So items are packed into 16 bytes, and the values that they share are stored once in their stretch.
+//!
+//! Invariants: the entries of a stretch are consecutive. In a running group, the whole tail is consecutive, and its
+//! terms never decrease. Only during recovery can there be gaps between stretches.
 
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_BYTES_MAX};
 use crate::storage::format::directory::RUNS_MAX;
@@ -63,6 +67,7 @@ pub struct IndexItem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PackedSpan(u64);
 
+/// The record alignment, in bytes.
 const UNIT: u32 = 8;
 const LENGTH_AT: u32 = 28;
 const RUN_AT: u32 = 48;
@@ -81,6 +86,7 @@ impl PackedSpan {
         Self(offset | length << LENGTH_AT | u64::from(first_run) << RUN_AT)
     }
 
+    /// Returns the value of the bits `from..to`.
     fn bits(self, from: u32, to: u32) -> u32 {
         let field = self.0 << (64 - to) >> (64 - to + from);
         u32::try_from(field).expect("no field has more bits")
@@ -99,7 +105,8 @@ impl PackedSpan {
     }
 }
 
-/// An index item in compact form. Its numbers are relative to its stretch.
+/// An `IndexItem` in compact form. Its term and segment are those of its stretch. Its last entry is the one before the
+/// next item's first entry, or else the last entry of the stretch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PackedItem {
     /// Index of the first entry, minus `base` of the stretch.
@@ -126,6 +133,7 @@ pub(crate) struct Stretch {
     pub(crate) segment: u32,
     /// The last item. It is stored inline because nearly all lookups need it.
     newest: PackedItem,
+    /// The items before `newest`, oldest first.
     older: Vec<PackedItem>,
 }
 
@@ -152,8 +160,8 @@ impl Stretch {
         self.base.plus(u64::from(first.first))
     }
 
-    /// Returns the first and the last sequence of a range of batches that contains all items. After a release, the
-    /// range may begin before the first remaining item.
+    /// Returns the inclusive range of batch sequences that the stretch spans. Releasing items does not raise the lower
+    /// bound.
     pub(crate) fn sequences(&self) -> (u64, u64) {
         let newest = self.base_sequence + u64::from(self.newest.sequence);
         (self.base_sequence, newest)
@@ -163,6 +171,7 @@ impl Stretch {
         self.older.len() + 1
     }
 
+    /// Returns the item at position `at`. The oldest item has position 0.
     fn packed(&self, at: usize) -> Option<&PackedItem> {
         #[cfg(test)]
         ITEMS_SEEN.set(ITEMS_SEEN.get() + 1);
@@ -172,6 +181,7 @@ impl Stretch {
         }
     }
 
+    /// Returns the item at position `at`, unpacked.
     fn get(&self, at: usize) -> Option<IndexItem> {
         let packed = self.packed(at)?;
         let next = self.packed(at + 1);
@@ -253,7 +263,7 @@ thread_local! {
     pub(crate) static ITEMS_SEEN: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-/// A summary of the items that a truncation or a release removed from an index.
+/// A summary of the items that a truncation or a release removed from a `TailIndex`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemovedItems {
     /// The segment number of each stretch that was removed completely. A segment may occur more than once.
@@ -269,8 +279,8 @@ impl RemovedItems {
     }
 }
 
-/// The index of one group's consecutive entries. Older entries that a state machine retains as part of its state are
-/// indexed separately, in `KeptAddresses`.
+/// The table that maps the consecutive entries of one group to their locations on disk. Older entries that a state
+/// machine retains as part of its state are tracked separately, in `KeptAddresses`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 pub(crate) struct TailIndex {
@@ -301,7 +311,7 @@ impl TailIndex {
         self.stretches().next().map(Stretch::first)
     }
 
-    /// Returns the position of the last entry, if there is any.
+    /// Returns the term and index of the last entry, if there is any.
     pub(crate) fn last(&self) -> Option<Position> {
         self.newest.as_ref().map(|stretch| Position {
             term: stretch.term,
@@ -350,7 +360,7 @@ impl TailIndex {
         item.filter(|item| item.first <= wanted)
     }
 
-    /// Returns the item that contains entry `first`, and all later items. The iterator is empty if the index does not
+    /// Returns the item that contains entry `first`, and all later items. The iterator is empty if the table does not
     /// contain `first`.
     pub(crate) fn from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
         self.stretch_of(first)
@@ -372,8 +382,8 @@ impl TailIndex {
             .filter(|(_, it)| it.first() <= wanted)
     }
 
-    /// Like `stretch_of`, but may also return the stretch if `wanted` has been released from it. Checking that would
-    /// read the stretch's oldest item, which is rarely in the CPU cache.
+    /// Like `stretch_of`, but does not check whether `wanted` has been released from the start of the stretch. That
+    /// check would read the stretch's oldest item, which is rarely in the CPU cache.
     fn stretch_of_unchecked(&self, wanted: Index) -> Option<(usize, &Stretch)> {
         let newest = self.newest.as_ref()?;
         let (at, stretch) = match newest.base <= wanted {
@@ -387,7 +397,7 @@ impl TailIndex {
         (wanted <= stretch.last).then_some((at, stretch))
     }
 
-    /// Returns the term of the entry at `index`, if this index contains the entry.
+    /// Returns the term of the entry at `index`, if the table contains that entry.
     pub(crate) fn term(&self, index: Index) -> Option<Term> {
         self.stretch_of(index).map(|(_, stretch)| stretch.term)
     }
@@ -467,7 +477,7 @@ mod tests {
         assert_eq!(index().term(Index::new(9)), Some(Term::new(1)));
     }
 
-    /// For every distance from the end, number of items, and number of segments.
+    /// Looks up every entry, in tables of 0 to 39 items that span up to three segments.
     #[test]
     fn each_of_many_items_is_found_as_it_was_put_in() {
         for count in 0..40 {

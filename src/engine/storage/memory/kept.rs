@@ -1,11 +1,14 @@
-//! Tracks where the kept entries of all groups are, and how many bytes of each segment they occupy.
+//! Tracks where the kept entries of all groups are, and how many bytes they occupy in each *segment* (file of the log).
 //!
-//! A *kept entry* is a log entry that a state machine retains as part of its state, so it can outlive checkpoints. The
-//! log uses the totals per segment to decide which segments are still needed, and which are worth copying out.
+//! A *kept entry* is a log entry that a state machine retains as part of its state, so it can outlive snapshots. The
+//! totals per segment tell the log which segments are still needed, and which are worth compacting. To compact a
+//! segment, the log *relocates* its kept entries: it appends copies of them.
 //!
-//! Every entry that may be kept is registered here when it is appended, or when recovery finds it. It keeps its segment
-//! in use until a *sweep* (garbage collection) removes it, or a copy replaces it. A copy replaces the original once it
-//! is *covered*: a later durable batch confirms that the copy is durable.
+//! An entry is registered here when it is appended or found by recovery, if the state machine might keep it. The entry
+//! then keeps its segment in use until a *sweep* (garbage collection) removes it, or a copy replaces it.
+//!
+//! The log is written in *batches*, numbered by their *sequence*. A batch is *covered* once a later durable batch
+//! confirms that it is durable. A copy replaces its original only when the copy's batch is covered.
 
 use crate::storage::memory::kept_addresses::{EntryId, KeptAddress, KeptAddresses};
 use crate::storage::memory::ledger::{SegmentLedger, UseKind};
@@ -26,8 +29,7 @@ pub(in crate::storage) struct GroupUsage {
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::storage) struct SegmentUsage {
     pub(in crate::storage) bytes: u64,
-    /// The bytes of entries that were copied into this segment. Reset to 0 whenever an entry is removed from the
-    /// segment.
+    /// The size of the entries that were relocated into this segment since an entry was last removed from it.
     pub(in crate::storage) relocated_bytes: u64,
 }
 
@@ -38,7 +40,7 @@ struct GroupKeptEntries {
     shares: BTreeMap<u32, GroupUsage>,
 }
 
-/// Copies of kept entries that have been appended, but are not covered yet.
+/// Copies of kept entries that have been appended, but whose batch is not covered yet.
 #[derive(Debug)]
 pub(in crate::storage) struct PendingRelocation {
     pub(in crate::storage) sequence: u64,
@@ -53,7 +55,8 @@ pub(in crate::storage) struct PendingRelocation {
 #[derive(Debug, Default)]
 pub(in crate::storage) struct KeptEntries {
     groups: BTreeMap<GroupId, GroupKeptEntries>,
-    /// The totals by segment number. Each segment in this map has one use of kind `Kept` in the `SegmentLedger`.
+    /// The totals of all groups, by segment number. For each segment in this map, one use of kind `Kept` is counted in
+    /// the `SegmentLedger`, which keeps the segment from being freed.
     usages: BTreeMap<u32, SegmentUsage>,
     relocations: VecDeque<PendingRelocation>,
 }
@@ -98,6 +101,7 @@ impl UsageCounters<'_> {
 }
 
 impl KeptEntries {
+    /// Returns a group's addresses, and the counters to update along with them. Adds the group if it is missing.
     fn group_mut<'a>(
         &'a mut self,
         id: GroupId,
@@ -128,7 +132,7 @@ impl KeptEntries {
         }
     }
 
-    /// Sets the address of a kept entry of group `id`, and replaces any previous address.
+    /// Sets the address of one of a group's kept entries, and replaces any previous address.
     pub(in crate::storage) fn put(
         &mut self,
         id: GroupId,
@@ -158,8 +162,9 @@ impl KeptEntries {
         self.groups.remove(&id);
     }
 
-    /// Removes the entries for which `is_needed` returns `false` from one page of the group's addresses, starting at
-    /// `first`. Returns the id at which to continue. See [`KeptAddresses::sweep_page`].
+    /// Sweeps one page of a group's sorted addresses, from `first` to the end of the page. Removes each entry for which
+    /// `is_needed` returns `false`. Returns the entry id at which to continue, or `None` after the last page. See
+    /// [`KeptAddresses::sweep_page`].
     pub(in crate::storage) fn sweep_page(
         &mut self,
         (id, first): (GroupId, EntryId),
@@ -177,7 +182,7 @@ impl KeptEntries {
         })
     }
 
-    /// Queues copies that were just appended. `on_covered` switches to their addresses.
+    /// Queues copies that were just appended. `on_covered` later replaces the originals with them.
     pub(in crate::storage) fn queue_relocation(&mut self, relocation: PendingRelocation) {
         self.relocations.push_back(relocation);
     }
@@ -193,10 +198,10 @@ impl KeptEntries {
             .map(|relocation| relocation.sequence)
     }
 
-    /// Switches to the addresses of the copies in the batches up to `covered`.
+    /// Replaces the originals' addresses with those of their copies, for the batches up to sequence `covered`.
     ///
-    /// A copy with a `source` segment is ignored if its entry is no longer registered in that segment. Otherwise an
-    /// entry that was swept in the meantime would come back.
+    /// A copy from within this log is ignored if its original is no longer registered in the `source` segment. Without
+    /// this check, the copy would restore an entry that a sweep removed in the meantime.
     pub(in crate::storage) fn on_covered(&mut self, covered: u64, ledger: &mut SegmentLedger) {
         while let Some(relocation) = self.relocations.pop_front_if(|it| it.sequence <= covered) {
             for address in relocation.addresses {
@@ -213,7 +218,7 @@ impl KeptEntries {
         }
     }
 
-    /// Returns the groups that have, or have had, kept entries, each with its current addresses.
+    /// Returns each group with its addresses. Some of the groups may have no kept entries left.
     pub(in crate::storage) fn groups(&self) -> impl Iterator<Item = (GroupId, &KeptAddresses)> {
         self.groups
             .iter()
@@ -224,7 +229,7 @@ impl KeptEntries {
         self.groups.get(&id).map(|group| &group.addresses)
     }
 
-    /// Returns the groups that have kept entries in `segment`, starting at group id `first`.
+    /// Returns the totals in `segment` of each group that has kept entries there, starting at group id `first`.
     pub(in crate::storage) fn shares_in(
         &self,
         segment: u32,

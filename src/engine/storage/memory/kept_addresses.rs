@@ -1,8 +1,10 @@
-//! Maps the ids of one group's kept entries to their addresses in the log. A *kept entry* is a log entry that the state
-//! machine retains as part of its state.
+//! Maps the ids of one Raft group's kept entries to their addresses in the log. A *kept entry* is a log entry that the
+//! state machine retains as part of its state. An address consists of a segment (file of the log), an offset and a
+//! length.
 //!
 //! A machine may keep very many entries, so each address takes only 18 bytes, including its id. The addresses are
-//! stored in pages and sorted by id, so that an insertion or a removal moves at most a page of them.
+//! sorted by id and split into short vectors, called *pages*. An insertion therefore shifts only the addresses of one
+//! page.
 
 use crate::limits::{SEGMENT_BYTES_MAX, SEGMENTS_MAX};
 use crate::storage::format::record::RecordView;
@@ -37,7 +39,8 @@ impl EntryId {
 
 /// The id of a kept entry, and the address of its record.
 ///
-/// The address is packed into the 64 bits of `span`. Offset and length count in units of the record alignment.
+/// The address is packed into the 64 bits of `span`, as shown below. Offset and length count in units of 8 bytes, the
+/// alignment of records.
 ///
 /// ```text
 ///  0             28          46         64
@@ -66,8 +69,7 @@ impl KeptAddress {
             length < 1 << (SEGMENT_AT - LENGTH_AT) && segment < 1 << (64 - SEGMENT_AT),
             "an entry of {length} units in segment {segment}"
         );
-        // Only 48 bits of the index are stored. The `Host`, which runs the state machine, keeps no entry with a greater
-        // index.
+        // Only the low 48 bits of the index are stored. Entries with a greater index are never kept.
         let [a, b, c, d, e, f, ..] = id.index.number().to_le_bytes();
         Self {
             index_low: u32::from_le_bytes([a, b, c, d]),
@@ -84,6 +86,7 @@ impl KeptAddress {
         }
     }
 
+    /// Returns the value of the bits `from..to` of `span`.
     fn bits(self, from: u32, to: u32) -> u32 {
         let field = self.span << (64 - to) >> (64 - to + from);
         u32::try_from(field).expect("no field has more bits")
@@ -168,8 +171,10 @@ impl KeptAddresses {
         None
     }
 
-    /// Removes the addresses for which `stays` returns `false`, from `first` to the end of that page. `stays` is called
-    /// in ascending order of ids. Returns the first id of the next page, or `None` after the last page.
+    /// Visits the addresses from `first` to the end of its page, in ascending order, and removes those for which
+    /// `stays` returns `false`. Then merges the page into the previous page if both fit into one.
+    ///
+    /// Returns the first id of the next page, or `None` after the last page.
     pub(crate) fn sweep_page(
         &mut self,
         first: EntryId,

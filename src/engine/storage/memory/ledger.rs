@@ -1,15 +1,18 @@
-//! Counts the uses of every segment (log file), so that the log knows which segments it may free.
-//!
-//! A record that replaces older records could still be lost. So the uses of the older records end only when the batch
-//! (disk write) with the replacement is *covered*, which means that a later durable batch confirms it as durable. The
-//! ledger queues these changes until then.
+//! Counts the *uses* (references) of every segment, so that the log knows which segments it may free. A *segment* is a
+//! file of the log.
 //!
 //! There are three kinds of uses, which are counted separately because they end in different ways:
 //!
-//! * A group's entries of one term in one segment are one use. It can end once a checkpoint replaces the entries.
-//! * Each record of a checkpoint is one use. Ending it takes a newer checkpoint, at a cost proportional to its size.
-//! * The entries in a segment that state machines retain as part of their state are together one use. It ends when they
-//!   have been garbage-collected or copied elsewhere.
+//! * A Raft group's entries of one term in one segment are one use. It can end once a checkpoint (snapshot) replaces
+//!   the entries.
+//! * Each record of a checkpoint is one use. It can end once a newer checkpoint has been written.
+//! * *Kept* entries are those that state machines retain as part of their state. All kept entries in a segment are one
+//!   use. It ends when they have been garbage-collected or copied elsewhere.
+//!
+//! The log is written in *batches*, numbered by their *sequence*. A batch is *covered* once a later durable batch
+//! confirms that it is durable. Until then, recovery could still discard it, and would need the older records that it
+//! replaces. So the uses of those records are first *retired*: queued to end when the batch is covered. The ledger also
+//! queues new checkpoints until their batch is covered.
 
 use margay_types::{GroupId, Index};
 use std::collections::{BTreeMap, VecDeque};
@@ -19,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub(in crate::storage) enum UseKind {
     /// The segment holds entries of a group's Raft log.
     Entries,
-    /// The segment holds records of a checkpoint, or the `created` record that serves as a new replica's checkpoint.
+    /// The segment holds records of a checkpoint. The record of a replica's creation counts as its first checkpoint.
     Checkpoint,
     /// The segment holds entries that a state machine may keep as part of its state.
     Kept,
@@ -50,8 +53,8 @@ pub(in crate::storage) struct SegmentLedger {
     uses: BTreeMap<u32, UseCounts>,
     /// The uses that end once a batch is covered: the batch's sequence, the kind of use, and the segments.
     retired: VecDeque<(u64, UseKind, Vec<u32>)>,
-    /// The checkpoints whose final record (the *pointer*) is not covered yet: the sequence of its batch, the group, and
-    /// the checkpoint's index.
+    /// The checkpoints that are not covered yet. Each element holds the sequence of the batch with the checkpoint's
+    /// final record, the group, and the checkpoint's index.
     pointers: VecDeque<(u64, GroupId, Index)>,
 }
 

@@ -1,34 +1,29 @@
-//! Recovers a shard's log when a node starts, and decides which of its replicas may serve.
+//! Recovers a log when a node starts, and decides which of the Raft replicas in it may serve. Each *shard* (one core of
+//! a node) has one log for all its replicas.
 //!
 //! A crash can tear the last writes, and a disk can damage older data. Recovery must discard torn writes, which were
 //! never acknowledged. But it must notice any loss of acknowledged data, because Raft is unsafe if a replica forgets a
 //! vote or an entry.
 //!
 //! The log consists of *batches*, each of which is one write to disk. They are stored in files called *segments*, which
-//! the log's *manifest* lists. Recovery ends by writing a *restart batch*, which marks where the writes of earlier
-//! process runs end.
+//! the log's *manifest* lists. Recovery has three steps, each with its own module:
 //!
-//! ```text
-//!   manifest ──> segments ──read──> bytes ──scan──> all batches with intact headers, including stale ones
-//!      ┌──────────────────────────────────────────────┘
-//!      v chain: select those that belong to the log, cut off the torn tail, identify damage
-//!   the log ──> decoded records ──merge──> state of each group ──> verdict on whether each replica may serve
-//!      │ restart
-//!      v
-//!   segments synced · manifest updated · restart batch durable ──> Log
-//! ```
+//! 1. `reading` finds the batches in the segments, and decodes their records.
+//! 2. `analysis` selects the batches that belong to the log. It replays their records, and decides which replicas are
+//!    damaged.
+//! 3. `restarting` syncs the segments and updates the manifest. It then writes a *restart batch*, which marks where the
+//!    writes of earlier process runs end.
 //!
-//! `reading` turns bytes into batches and records. `analysis` builds on it, and decides which batches belong to the log
-//! and which replicas are damaged. Two modules use that result: `restarting` continues the log and repairs replicas,
-//! and `inspecting` serves offline tools.
+//! `restarting` also repairs damaged replicas. `inspecting` reuses the first two steps for offline tools.
 //!
 //! Invariants:
 //!
-//! * Everything between reading and restarting is a pure function of the bytes. So the result depends neither on the
+//! * The analysis is a pure function of the bytes on disk, and asks no other node. Its result depends neither on the
 //!   order of scanning, nor on an earlier recovery that was interrupted.
-//! * A replica that may have lost a vote or an acknowledged entry is reported and does not serve, and none of its data
-//!   is freed. If it lacks only entries, other members can supply them. All other replicas serve.
-//! * The verdicts use only what is certain without asking other nodes.
+//! * A replica that may have lost a vote or an acknowledged entry does not serve, and none of its data is freed. If it
+//!   lacks only entries, other members can supply them.
+//! * Intact replicas serve even if others are damaged. The exception is a node without peers, where any damaged replica
+//!   makes recovery fail.
 
 pub mod analysis;
 pub mod inspecting;
@@ -66,10 +61,11 @@ pub struct RecoveryReport {
     pub cut_count: usize,
     /// The number of damaged or lost batches. A range of consecutive lost batches may count as one.
     pub damaged_count: usize,
-    /// The number of damaged batches, or ranges of batches, whose lost records could not be identified.
+    /// The number of damaged batches whose lost records could not be identified. A range of consecutive lost batches
+    /// may count as one.
     ///
-    /// If a replica should be in this log but is not found, the record of its creation may have been in such a batch.
-    /// That replica is lost, and must not be created again.
+    /// If this is not zero, a replica that is absent from the log may have existed, because the record of its creation
+    /// may be among the lost records. Such a replica must be treated as lost, and must not be created again.
     pub unidentified_count: usize,
     /// The sequence number of the restart batch, the first batch that this run of the process wrote.
     pub restart_sequence: u64,
@@ -99,6 +95,7 @@ pub async fn recover<D: Disk>(
     directory: &Path,
     options: &RecoveryOptions,
 ) -> Result<RecoveredLog<D>, RecoveryError> {
+    // With buffered I/O, the manifest might exist only in the page cache. Writing it again makes it durable.
     rewrite_manifest(&disk, directory, ManifestKind::Log).await?;
     let (files, body) = ManifestFiles::open(disk.clone(), directory, ManifestKind::Log).await?;
     let manifest = LogManifest::parse(&body).map_err(|cause| StorageError::Manifest {
@@ -158,8 +155,8 @@ fn refuse_damage_without_peers(
     }
 }
 
-/// Opens the segments and builds the contents of the recovered log. `cancelling_segments` names the segments with
-/// records that may cancel older records, such as truncations.
+/// Opens the segments and builds the contents of the recovered log. `cancelling_segments` has the numbers of the
+/// segments with records that may invalidate older records, such as truncations.
 async fn contents<D: Disk>(
     files: LogFiles<D>,
     outcome: RestartOutcome,
@@ -171,8 +168,9 @@ async fn contents<D: Disk>(
     let is_held = groups
         .iter()
         .any(|group| group.status != GroupStatus::Serves);
-    // If a segment is lost and it is unknown which batches it held, the log must free segments oldest first. Freeing a
-    // segment out of order would leave a gap that the next recovery could mistake for lost batches.
+    // This is set if a segment is lost, and it is unknown which batches it held. The log must then free segments oldest
+    // first. Freeing another segment would leave a gap in the batch numbers, which the next recovery might attribute to
+    // the lost segment.
     let has_unidentified_loss = outcome.roles.has_unidentified_loss;
     let segments = outcome
         .roles

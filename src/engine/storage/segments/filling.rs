@@ -1,18 +1,19 @@
-//! Creates the files of a log (its *segments*) and fills them with zeros, and creates new logs.
+//! Creates the files of a log, which are called *segments*, and fills them with zeros. Also creates new logs.
 //!
 //! The file system records which parts of a preallocated file have been written. So the first write to each part also
 //! causes a metadata write, and a durable write waits for both. To avoid that delay, a segment is *filled* with zeros
-//! once before it is used.
+//! once before it is used. The zeros are written in small *pieces*.
 //!
-//! A segment's *generation* increases each time its file is reused. Generation 0 counts as unfilled, and later
-//! generations count as filled.
+//! Each segment has a *generation*, a number that increases each time its file is reused. Generation 0 marks a segment
+//! as unfilled. From generation 1 on, a segment counts as filled.
 //!
-//! A new log does not wait for filling, unless the file system can allocate space only by writing it. In either case,
-//! the log starts in a segment of generation 0, and has a second such segment for emergencies. [`super::spares`] fills
-//! further segments while the log is already in use.
+//! A new log gets two segments of generation 0: one to start in, and one for emergencies. Their space is only
+//! allocated, so that the log can start at once. If the file system lacks `fallocate`, they are written with zeros
+//! instead. [`super::spares`] fills further segments while the log is already in use.
 //!
-//! A log that grows faster than segments can be filled would write every byte twice. So for such a log, filling stops
-//! early. The segment still gets generation 1, and the log's own large writes cover the rest of the file.
+//! Filling stops early if the log uses segments faster than they can be filled, because filling would then double the
+//! amount written. The partly filled segment still gets generation 1, and the log's own large writes cover the rest of
+//! the file.
 
 use crate::limits;
 use crate::storage::device::background_io::BackgroundIo;
@@ -42,7 +43,8 @@ pub(crate) enum FillPace {
 /// Creates a segment file, fills it with zeros and syncs it. `pace` is called after each piece. `FillPace::Stop` is
 /// ignored if the file system cannot allocate space without writing it.
 ///
-/// An existing file at `path` is left over from an interrupted filling or removal, and is removed first.
+/// If a file already exists at `path`, it is removed first. Such a file is left over from an interrupted filling or
+/// removal.
 pub(crate) async fn fill<D: Disk>(
     disk: &D,
     path: &Path,
@@ -61,7 +63,7 @@ pub(crate) async fn fill<D: Disk>(
 /// Creates a file, and tries to allocate `size_bytes` for it. Returns the file, and whether the space was allocated. On
 /// a file system without `fallocate`, only writing allocates space.
 ///
-/// The file may disappear in a crash until it is synced.
+/// Until the file is synced, a crash may undo its creation.
 async fn allocate<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result<(D::File, bool)> {
     let folder = path.parent().unwrap_or(path);
     if disk.free_bytes(folder).await? < size_bytes {
@@ -83,6 +85,9 @@ async fn allocate<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result
 
 /// Writes zeros to a segment file in small pieces, and syncs it. `pace` is called after each piece, and may end the
 /// filling early.
+///
+/// Pauses are coordinated with other background I/O. So before each pause, this also waits for its turn, unless `pace`
+/// stops asking for a pause meanwhile.
 pub(crate) async fn write_zeros<D: Disk>(
     disk: &D,
     file: &D::File,
@@ -129,7 +134,8 @@ fn quota_as_full(error: io::Error) -> io::Error {
 /// Creates a new, empty log in `directory`. The directory, the first segments and the manifest (the log's list of
 /// segments) are durable when this returns.
 ///
-/// The directory must not contain a log already, because its first segments would be replaced.
+/// Do not call this on a directory that already contains a log. The call would fail, but only after it has replaced
+/// that log's first segments.
 ///
 /// # Errors
 /// Fails if the disk fails or is full, or if the directory already contains a manifest.

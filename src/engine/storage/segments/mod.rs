@@ -1,15 +1,15 @@
-//! Creates, reuses and removes the segment files of a log.
+//! Creates, reuses and removes the files of a log, which are called *segments*.
 //!
-//! So that the log does not have to wait for a new file, a background task keeps *spares* ready: empty segments that
-//! have normally been filled with zeros.
+//! A background task keeps empty segments ready, so that the log does not have to wait for a new file. These are the
+//! *spares*. They have normally been filled with zeros, which makes later durable writes faster.
 //!
 //! | module | purpose |
 //! | --- | --- |
 //! | `spares` | runs the background task |
 //! | `spare_state` | holds the state that the log shares with the task, and chooses the task's next step |
 //! | `filling` | creates segment files, and fills them with zeros |
-//! | `spare_trimmer` | decides how many spares a quiet log, or a log with deleted groups, can give up |
-//! | `surplus` | removes the file of a spare in small pieces |
+//! | `spare_trimmer` | decides how many spares to remove when writes are rare or Raft groups were deleted |
+//! | `surplus` | removes the file of an unneeded spare in small pieces |
 
 pub(crate) mod filling;
 pub(crate) mod spare_state;

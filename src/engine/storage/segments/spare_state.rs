@@ -2,14 +2,15 @@
 //!
 //! The log's files are called *segments*, and a *spare* is an empty segment that is ready for use. When its current
 //! segment is full, the log switches to a spare. The log *frees* a segment when it no longer needs any record in it.
-//! The task turns freed segments into spares, creates new spares, and removes surplus spares.
+//! The task *recycles* freed segments into spares, creates new spares, and removes surplus spares.
 //!
 //! * A segment's *generation* increases each time its file is reused.
-//! * A spare counts as *filled* from generation 1 on. Its file has then normally been written once, which makes durable
-//!   writes faster.
-//! * The *reserve* is the last spare. Ordinary entries may not use it.
-//! * A segment is *listed* if it is in the manifest, the file that names all segments of the log.
-//! * A *review* happens after the log has taken several spares. It finds the spares that stayed unused in that period.
+//! * To *fill* a segment is to write zeros to it once, which makes later durable writes faster. A spare counts as
+//!   filled from generation 1 on.
+//! * One spare is the *reserve*. The log does not use it for ordinary entries.
+//! * A segment is *listed* if it is in the *manifest*, the file that names all segments of the log.
+//! * A *review* happens each time the log has taken `SPARES_REVIEW_SEGMENTS` spares. It finds out how many spares were
+//!   not needed since the previous review, and marks them as surplus.
 
 use crate::limits;
 use crate::storage::contents::SpareSegment;
@@ -24,7 +25,7 @@ use std::rc::Rc;
 /// A segment that is no longer needed.
 #[derive(Debug)]
 pub(crate) struct FreedSegment<F> {
-    /// Number of the file, and the generation that has ended.
+    /// The number of the file, and the generation in which it was last used.
     pub(crate) name: SegmentName,
     /// The open file.
     pub(crate) file: F,
@@ -44,18 +45,18 @@ pub(crate) struct SpareState<F> {
     /// The numbers of the segments whose files were deleted from outside while they were in use or waiting to be
     /// recycled. These segments are not recycled.
     deleted: BTreeSet<u32>,
-    /// Damaged or deleted segments that the log no longer uses, but that the manifest on disk may still list under
-    /// their old generation.
+    /// The damaged or deleted segments that the log has stopped using. A name stays here until a manifest without that
+    /// name has been written.
     pub(crate) unlisting: Vec<SegmentName>,
-    /// Whether a segment file was found to be deleted. If so, the task checks that each file still exists before it
-    /// becomes a spare.
+    /// Whether any segment file was ever found to be deleted. If so, the task checks that a file still exists before
+    /// making it a spare.
     pub(super) has_lost_files: bool,
     /// The number of spares that the task tries to keep ready.
     wanted: usize,
     /// No segment is created while this many are listed.
     segments_max: usize,
-    /// The number of listed segments plus the number of further segments that fitted on the disk, both at the last
-    /// measurement of the free space.
+    /// The number of segments that the disk can hold in total, listed ones included. Updated when the free space is
+    /// measured.
     segments_possible: usize,
     /// The number of spares taken since the last review.
     taken: usize,
@@ -64,13 +65,13 @@ pub(crate) struct SpareState<F> {
     /// The number of spares that the last review found to be surplus, and that are still to be removed.
     pub(super) excess_count: usize,
     pub(crate) trimmer: SpareTrimmer,
-    /// The segment whose space is being returned to the file system piece by piece. It is stored here between two
-    /// pieces.
+    /// The surplus segment that is being removed. Its space is returned to the file system piece by piece, and it is
+    /// stored here between two pieces.
     pub(super) surplus: Option<SurplusSegment<F>>,
     /// Whether the disk has so little free space that the removal of surplus spares is sped up.
     pub(super) is_space_needed: bool,
-    /// The remaining number of segment switches during which filling stops early, because the log used segments faster
-    /// than they were filled.
+    /// Nonzero if the log has recently used segments faster than they could be filled. Filling then stops early. Counts
+    /// down as the log uses up segments.
     pub(super) outrun_switches: usize,
     /// Whether the directory may contain an unlisted file that an earlier run of the process was filling or removing.
     pub(super) may_have_orphans: bool,
@@ -93,9 +94,9 @@ pub(super) enum SpareStep<F> {
     List,
     /// Turn a freed segment, or a spare that was never filled, into a ready spare.
     Recycle(FreedSegment<F>),
-    /// Remove a surplus spare from the manifest, and begin to free its space.
+    /// Remove a surplus spare from the manifest, and begin to shrink its file.
     Unlist(SurplusSegment<F>),
-    /// Free the next piece of a surplus spare's file.
+    /// Return the next piece of a surplus spare's file to the file system.
     Shrink(SurplusSegment<F>),
     /// Create and fill a new segment with this number.
     Fill(u32),
@@ -139,8 +140,7 @@ impl<F: Clone> SpareState<F> {
         }
     }
 
-    /// Takes a spare for the log to write to, and prefers a filled spare. After every `SPARES_REVIEW_SEGMENTS` spares,
-    /// also reviews how many spares are surplus.
+    /// Takes a spare for the log to write to, a filled one if possible. Also performs the review if one is due.
     pub(crate) fn take_ready(&mut self) -> Option<SpareSegment<F>> {
         let filled = self.ready.iter().position(is_filled);
         let taken = self.ready.remove(filled.unwrap_or(0));
@@ -154,8 +154,8 @@ impl<F: Clone> SpareState<F> {
         taken
     }
 
-    /// Called when the log has used up a segment and has taken the next spare. If at most the reserve is left, the log
-    /// is using segments faster than they are filled, so filling stops early for the next few switches.
+    /// Called when the log has used up a segment and has taken the next spare. If no spare besides the reserve is left,
+    /// filling is not keeping up with the log. Filling then stops early for the next `OUTRUN_SEGMENTS` segments.
     pub(crate) fn on_used_up(&mut self) {
         self.outrun_switches = match self.ready.len() > limits::RESERVE_SEGMENTS {
             true => self.outrun_switches.saturating_sub(1),
@@ -163,8 +163,7 @@ impl<F: Clone> SpareState<F> {
         };
     }
 
-    /// Changes the number of spares that the log wants on top of the configured number. `before` is the previous extra
-    /// number, and `now` the new one.
+    /// Changes the number of extra spares from `before` to `now`. The log wants these on top of the configured number.
     pub(crate) fn set_extra_wanted(&mut self, before: usize, now: usize) {
         self.wanted = self.wanted - before + now;
     }
@@ -201,7 +200,8 @@ impl<F: Clone> SpareState<F> {
         may_fill || !self.freed.is_empty()
     }
 
-    /// Records the range of batches in a full segment, for the next write of the manifest.
+    /// Records the range of batches (writes) that a full segment contains. The next write of the manifest stores that
+    /// range.
     pub(crate) fn on_full(&mut self, name: SegmentName, full: FullSegment) {
         let entry = self.entries.get_mut(&name.number);
         let entry = entry.unwrap_or_else(|| panic!("segment {} is not listed", name.number));
@@ -226,8 +226,8 @@ impl<F: Clone> SpareState<F> {
         self.ready.iter().map(|it| it.name)
     }
 
-    /// Records that the file of a segment was deleted. A spare is given up at once. Any other segment is given up after
-    /// the log has freed it.
+    /// Records that the file of a segment was deleted from outside. A spare is dropped from the manifest at once. Any
+    /// other segment is dropped after the log has freed it.
     pub(crate) fn on_file_deleted(&mut self, name: SegmentName) {
         self.has_lost_files = true;
         if let Some(at) = self
@@ -292,10 +292,11 @@ impl<F: Clone> SpareState<F> {
         self.freed.front().is_some_and(is_unpinned)
     }
 
-    /// Returns whether a new segment must be created, and may be.
+    /// Returns whether to create a new segment: there are too few spares, and neither `segments_max` nor a full disk
+    /// prevents it.
     ///
-    /// Freed segments count as spares, because they will be recycled. They do not count if no spare is ready and the
-    /// next freed segment is still being read, so that the log does not wait for that read.
+    /// Freed segments normally count as spares, because they will be recycled. The exception is when no spare is ready
+    /// and a read still blocks the recycling. A new segment then saves the log from waiting for that read.
     pub(super) fn must_create(&self) -> bool {
         let is_stuck = self.ready.is_empty() && !self.can_reuse();
         let coming = if is_stuck { 0 } else { self.freed.len() };
@@ -304,6 +305,8 @@ impl<F: Clone> SpareState<F> {
             && (!self.is_disk_full || self.may_try_again)
     }
 
+    /// Chooses the task's next step, and updates the state as if that step had begun. Returns `None` if there is no
+    /// work.
     pub(super) fn next_step(&mut self) -> Option<SpareStep<F>> {
         if std::mem::take(&mut self.is_manifest_stale) {
             return Some(SpareStep::List);
@@ -315,8 +318,7 @@ impl<F: Clone> SpareState<F> {
             }
             return Some(SpareStep::Recycle(freed));
         }
-        // Creating a segment takes priority over a removal, unless the new segment may need the space that the removal
-        // frees.
+        // Creating a segment goes before shrinking a surplus file, unless the disk is short of space.
         let must_fill = self.must_create();
         if let Some(surplus) = self.surplus.take_if(|_| self.is_space_needed || !must_fill) {
             return Some(SpareStep::Shrink(surplus));

@@ -1,20 +1,17 @@
-//! Decides how many *spares* a log can remove because it has become quiet, or because groups were deleted. A spare is
-//! an empty, preallocated *segment* (file of the log).
+//! Decides how many *spares* a log can remove because it has become quiet, or because Raft groups were deleted. A spare
+//! is an empty, preallocated *segment* (file of the log). The *wanted* number is the number of spares that the log
+//! tries to keep ready.
 //!
-//! [`super::spares`] reviews the number of spares only after the log has used several segments, which can take a quiet
-//! log weeks. Until then, the segments from an earlier burst of writes would stay on disk. So this module also marks
-//! spares as surplus by time:
+//! [`super::spares`] looks for surplus spares only after the log has used several segments. For a quiet log that can
+//! take weeks, and meanwhile the segments from an earlier burst of writes would stay on disk. So this module adds three
+//! rules:
 //!
-//! | the log is | surplus normally | surplus for a while after a deletion |
-//! | --- | --- | --- |
-//! | busy | none | as many spares as the deleted groups filled |
-//! | quiet | those beyond a small working set | all beyond the wanted number |
+//! * A quiet log shrinks to the wanted spares plus a few segments. It cycles through those few between two checkpoints
+//!   (snapshots) if the checkpoints are small, so it would soon have to create them again.
+//! * For a while after groups were deleted, a quiet log removes all spares beyond the wanted number.
+//! * For a while after groups were deleted, a busy log removes as many spares as those groups filled.
 //!
-//! The last column applies only if the deleted groups together filled at least one segment.
-//!
-//! The *wanted* number is the number of spares that the log tries to keep ready. The working set adds the few segments
-//! that a log cycles through between two checkpoints (snapshots) if these are small. Removing those would be pointless,
-//! because the log would soon have to create them again.
+//! The last two rules apply only if the deleted groups together filled at least one segment.
 
 use crate::limits::SEGMENTS_BEFORE_CHECKPOINT;
 use std::time::Duration;
@@ -24,8 +21,10 @@ use std::time::Duration;
 ///
 /// Test: `a_quiet_log_gives_back_what_a_burst_took`.
 const QUIET_MS: u64 = 10_000;
-/// The highest write rate of a quiet log. The log may get ahead of this rate by one second's worth of bytes. The
-/// entries that keep idle client sessions alive stay below the rate, even though each is padded to whole disk blocks.
+/// The highest write rate of a quiet log. A short burst may exceed this rate by one second's worth of bytes.
+///
+/// The rate is high enough for the keep-alive entries of idle client sessions, even though each is padded to whole disk
+/// blocks.
 pub(super) const QUIET_BYTES_PER_SECOND: u64 = 512 << 10;
 /// For this long after a deletion, the log removes the spares that the deleted groups leave behind.
 ///
@@ -37,10 +36,10 @@ const AFTER_DELETION_MS: u64 = 60_000;
 pub(crate) struct SpareTrimmer {
     /// The time since the last burst of writes.
     quiet: Duration,
-    /// The number of the log's written bytes that `on_time` has already seen. Checkpoint data is added in advance, so
-    /// that it does not count as load.
+    /// The total of written bytes at the last call of `on_time`. The size of checkpoint data is added in advance, so
+    /// that the next call does not count that data as new writes.
     counted_bytes: u64,
-    /// The number of bytes by which the load has run ahead of `QUIET_BYTES_PER_SECOND`.
+    /// The number of bytes by which recent writes exceed what `QUIET_BYTES_PER_SECOND` allows.
     ahead_bytes: u64,
     deletions: Option<RecentDeletions>,
 }
@@ -75,8 +74,8 @@ impl SpareTrimmer {
         });
     }
 
-    /// Exempts a checkpoint chunk of `bytes` bytes from the write rate. A quiet log thus stays quiet during a
-    /// checkpoint, and can remove the segments that the checkpoint frees at once.
+    /// Exempts `bytes` bytes of checkpoint data from the write rate. A quiet log thus stays quiet during a checkpoint,
+    /// and need not wait before it removes the segments that the checkpoint has made unnecessary.
     pub(crate) fn on_checkpoint_chunk(&mut self, bytes: usize) {
         self.counted_bytes += bytes as u64;
     }
@@ -98,7 +97,7 @@ impl SpareTrimmer {
         }
     }
 
-    /// Returns whether the log is quiet, and groups that filled at least one segment were deleted recently.
+    /// Returns whether the log is quiet, and the recently deleted groups together filled at least one segment.
     pub(crate) fn is_quiet_after_deletions(&self) -> bool {
         let deletions = self.deletions.as_ref();
         self.is_quiet() && deletions.is_some_and(|it| it.deleted_count > 0)
@@ -110,8 +109,8 @@ impl SpareTrimmer {
         if self.is_quiet_after_deletions() {
             listed
         } else if self.is_quiet() {
-            // Keep the wanted spares, the full segments that trigger a checkpoint, one segment with older checkpoints,
-            // and the current segment.
+            // Keep the wanted spares and the full segments that trigger a checkpoint. The 2 stands for one segment with
+            // older checkpoints and for the current segment.
             listed.saturating_sub(wanted + SEGMENTS_BEFORE_CHECKPOINT + 2)
         } else {
             let deletions = self.deletions.as_ref();

@@ -1,19 +1,21 @@
 //! Runs the background task that keeps *spares* ready. A spare is an empty *segment* (a file of the log) to which the
-//! log can switch without waiting. The task creates new segments, recycles used segments, and removes surplus spares.
+//! log can switch without waiting. The task creates new segments, recycles freed segments, and removes surplus spares.
 //!
-//! * To *list* a segment is to add it to the *manifest*, the log's list of segments. Only this module changes the
+//! * To *list* a segment is to add it to the *manifest*, the log's list of segments. Only this module writes the
 //!   manifest of a running log.
 //! * To *fill* a segment is to write zeros to it, which makes later durable writes faster.
 //! * A segment is *freed* when the log no longer needs any record in it. It keeps its disk space, and is reused.
-//! * A segment's *generation* increases each time its file is reused.
+//! * A segment's *generation* increases each time its file is reused. Generation 0 marks a segment as unfilled.
+//!
+//! A segment goes through these states:
 //!
 //! ```text
-//!             fill, sync, sync directory, list                  the log switches to it
-//!   no file ──────────────────────────────────> ready ─────────────────────────────────────> in use
-//!                                                │ ^                                           │
-//!                                too many spares │ │       list with the next generation       v
-//!                                                v └──────────────────────────────────────── freed
-//!   removed <── shrink in small pieces ───── unlisted
+//!   no file  -> ready      the task fills it, syncs it and its directory, and lists it
+//!   ready    -> in use     the log switches to it
+//!   in use   -> freed      the log no longer needs its records
+//!   freed    -> ready      the task lists it with the next generation
+//!   ready    -> unlisted   it is surplus, so the task drops it from the manifest
+//!   unlisted -> no file    the task shrinks the file in small pieces, and removes it
 //! ```
 //!
 //! A spare is listed *before* it is used, so a switch of segments does not write the manifest.
@@ -22,18 +24,18 @@
 //! end. The task pauses between the pieces as long as the log has enough other spares. A segment may be used without
 //! being completely filled in these cases:
 //!
-//! * The first segments of a new log start unfilled. The log soon switches to a filled segment, and the unfilled spares
-//!   are filled once there are enough spares.
+//! * The first segments of a new log start unfilled. The log soon switches to a filled segment. The remaining unfilled
+//!   spares are filled once there are enough spares.
 //! * Filling stops early if the log uses segments faster than they can be filled. See [`super::filling`].
-//! * The disk becomes full while an existing, unfilled segment is being filled.
+//! * Filling stops if the disk becomes full while an existing, unfilled segment is being filled.
 //!
-//! The number of segments in use rises and falls with every checkpoint. If spares were removed as soon as there are
-//! more than wanted, they would soon have to be created and filled again, and every byte of the log would be written
-//! twice. So a spare is surplus only if it was not needed during many switches. A quiet log rarely switches, so its
-//! surplus is decided by time instead. [`super::spare_trimmer`] does that, and also finds the surplus after groups are
+//! The number of segments in use grows between checkpoints (snapshots), and falls after each. If the extra spares were
+//! removed at once, they would soon have to be created and filled again, which would double the amount written. So a
+//! spare is surplus only if it was not needed during many switches. A quiet log rarely switches, so
+//! [`super::spare_trimmer`] finds its surplus by time instead. That module also finds the surplus after Raft groups are
 //! deleted.
 //!
-//! A removal takes seconds, so the task does other work between its pieces: see [`super::surplus`].
+//! Removing a file takes seconds, so the task does other work between the pieces: see [`super::surplus`].
 //!
 //! The log and the task share [`SpareState`]. The task runs only while there is work.
 
@@ -61,7 +63,8 @@ pub(crate) struct Spares<D: Disk> {
     directory: PathBuf,
     log_id: u32,
     segment_bytes: u64,
-    /// The default pause between two writes of zeros. The pauses of a removal are derived from it.
+    /// The default pause between two writes of zeros. The pause between the pieces of a file's removal is derived from
+    /// it.
     pause: Duration,
     state: Rc<RefCell<SpareState<D::File>>>,
     /// The log's manifest. `None` while the task runs, because the task takes it.
@@ -123,6 +126,7 @@ impl<D: Disk> Spares<D> {
         self.disk.spawn(Box::pin(async move { spares.run().await }));
     }
 
+    /// Runs the task: performs steps until there is no more work, or until a step fails.
     async fn run(self) {
         let manifest = self.manifest.borrow_mut().take();
         let mut manifest = manifest.expect("one task at a time has the manifest");
@@ -161,7 +165,7 @@ impl<D: Disk> Spares<D> {
     }
 
     /// Turns a freed segment or an unfilled spare into a ready spare. Lists the segment with its next generation, and
-    /// fills it if it has generation 0 so far, which marks it as unfilled.
+    /// then fills it if it was unfilled.
     async fn recycle(
         &self,
         freed: FreedSegment<D::File>,
@@ -193,8 +197,8 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// Returns whether the segment's file was deleted while the task was preparing it. Skips the check, and returns
-    /// `false`, unless some segment file was found deleted earlier.
+    /// Returns whether the segment's file was deleted from outside while the task was preparing it. The file is checked
+    /// only if some other deletion has been noticed before. Otherwise this returns `false`.
     async fn is_file_deleted(&self, number: u32) -> bool {
         if !self.state.borrow().has_lost_files {
             return false;
@@ -218,8 +222,8 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// Carries out `SpareStep::RemoveOrphan`: starts to remove one *orphan*, if there is any. An orphan is an unlisted
-    /// file that an earlier run of the process left behind.
+    /// Starts to remove one *orphan*, if there is any. An orphan is an unlisted file that an earlier run of the process
+    /// left behind.
     async fn sweep(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let is_listed = |number| self.state.borrow().entries.contains_key(&number);
         let Some(orphan) = SurplusSegment::find(&self.disk, &self.directory, is_listed).await
@@ -243,21 +247,21 @@ impl<D: Disk> Spares<D> {
         };
         let pause = surplus::removal_pause(self.pause, is_expedited);
         let is_urgent = || is_expedited || self.state.borrow().has_urgent_work();
-        // Wait for this log's turn, because the background I/O of other shards is paced together with it.
+        // The shards (the node's per-core threads) share one pace for background I/O, so wait for this log's turn.
         self.disk
             .wait_for_booked_pause(BackgroundIo::Removal, pause, is_urgent)
             .await;
         if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
             self.state.borrow_mut().surplus = Some(surplus);
         } else if surplus.remove(&self.disk, &self.directory).await.is_err() {
-            // The log does not need the file, so ignore the error. But stop sweeping, or each sweep would find the same
-            // file again.
+            // The log does not need the file, so ignore the error. But stop looking for orphans, or each search would
+            // find this file again.
             self.state.borrow_mut().may_have_orphans = false;
         }
     }
 
-    /// Carries out `SpareStep::Fill`: creates, fills and lists a new spare. A full disk during the filling is not an
-    /// error, and only sets `is_disk_full`.
+    /// Creates, fills and lists a new spare. If the disk becomes full during the filling, this sets `is_disk_full` and
+    /// returns `Ok`.
     async fn add(&self, number: u32, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let path = segment_path(&self.directory, number);
         let filled = fill(&self.disk, &path, self.segment_bytes, || self.pace()).await;
@@ -292,8 +296,8 @@ impl<D: Disk> Spares<D> {
 
     /// Decides how filling continues after a piece:
     ///
-    /// * It stops if the log has recently used segments faster than they were filled. `outrun_switches` counts down the
-    ///   segment switches for which this still applies.
+    /// * Filling stops if the log has recently used segments faster than they were filled (`outrun_switches` is
+    ///   nonzero).
     /// * Otherwise it pauses if the log has a spare besides the one that is reserved for emergencies.
     /// * Otherwise it continues at once. That slows the log's writes down, but running out of spares would stop them.
     fn pace(&self) -> FillPace {
@@ -310,6 +314,8 @@ impl<D: Disk> Spares<D> {
         }
     }
 
+    /// Writes the current list of segments to the manifest. Then drops from `unlisting` the segments that the manifest
+    /// no longer names.
     async fn write_manifest(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let listed = LogManifest {
             log_id: self.log_id,

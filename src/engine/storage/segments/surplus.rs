@@ -1,14 +1,14 @@
-//! Slowly removes the file of a *spare* (an empty, preallocated file of the log) that is no longer needed. The log's
-//! manifest (its list of files) has already stopped listing it.
+//! Slowly removes the file of a surplus *spare*. A spare is an empty, preallocated *segment* (file of the log). The
+//! file is already *unlisted*: the manifest, the log's list of segments, no longer names it.
 //!
 //! With the mount option `discard`, the file system passes freed space on to the device, and durable writes wait
-//! meanwhile. Every burst of writes leaves surplus spares, and their space is not urgently needed as long as the disk
-//! has plenty. So the space is freed in small pieces, by punching holes with pauses in between.
+//! meanwhile. Removing a large file at once would therefore stall the log. So the space is freed in small pieces, by
+//! punching holes with pauses in between. There is no hurry as long as the disk has plenty of space.
 //!
-//! The first piece contains the file's header. An interrupted removal therefore leaves an unlisted file that starts
-//! with zeros, as an interrupted creation does. After a restart, the log removes such files, and leaves other unlisted
-//! files alone. If a crash undoes the first hole, the file keeps its header, and stays until a new file gets its
-//! number.
+//! The first piece contains the file's header. So an interrupted removal leaves an unlisted file that starts with
+//! zeros, and so does an interrupted creation. After a restart, the log removes such files, and leaves other unlisted
+//! files alone. If a crash undoes the first hole, the file still has its header and is not removed. It stays until a
+//! new segment with the same number replaces it.
 
 use crate::limits::{REMOVE_BYTES, REMOVE_PAUSE_FACTOR, SEGMENT_HEADER_BYTES, SURPLUS_DIVISOR};
 use crate::storage::device::block::{Block, is_blank};
@@ -33,8 +33,8 @@ pub(crate) fn is_space_needed(surplus_bytes: u64, free_bytes: u64) -> bool {
     surplus_bytes > free_bytes / SURPLUS_DIVISOR
 }
 
-/// Returns the pause after each removed piece. It is derived from `fill_pause`, the pause between two writes when a new
-/// segment is filled with zeros.
+/// Returns the pause after each removed piece. `fill_pause` is the pause between two writes when a new segment is
+/// filled with zeros. The result is longer than `fill_pause`, or shorter if `is_expedited`.
 pub(crate) fn removal_pause(fill_pause: Duration, is_expedited: bool) -> Duration {
     match is_expedited {
         true => fill_pause / REMOVE_PAUSE_FACTOR,
@@ -77,7 +77,8 @@ impl<F> SurplusSegment<F> {
         None
     }
 
-    /// Frees the next piece of the file, and pauses. Returns whether to continue with another piece.
+    /// Frees the next piece of the file, and pauses. Returns `true` if another piece should follow, and `false` if the
+    /// caller should remove the file now.
     pub(crate) async fn shrink<D: Disk<File = F>>(
         &mut self,
         disk: &D,
@@ -100,8 +101,8 @@ impl<F> SurplusSegment<F> {
         directory: &Path,
     ) -> io::Result<()> {
         let path = segment_path(directory, self.number);
-        // Close the file before removing it. Otherwise the close would free the remaining space, and would block the
-        // shard's thread meanwhile.
+        // Close the file before unlinking it. If the close came last, it would free the remaining space, and would
+        // block this thread meanwhile.
         drop(self);
         disk.remove(&path).await
     }

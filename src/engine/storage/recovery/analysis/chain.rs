@@ -1,16 +1,22 @@
 //! Decides which of the batches on disk belong to the log, which of them are damaged, and where the log ends.
 //!
-//! A *batch* is one write of the log, and is numbered by its *sequence*. Batches are stored in files called
-//! *segments*, which the log's *manifest* lists. After a crash, the segments may also contain torn batches, and
-//! leftovers from earlier runs of the process. A torn batch was never acknowledged and must be cut off, but a batch
-//! that was damaged after it became durable may have held acknowledged data.
+//! A *batch* is one write of the log, and is numbered by its *sequence*. Batches are stored in files called *segments*.
+//! The log's *manifest* lists the segments. For each segment that it marks as *full*, it also records the range of
+//! sequences.
 //!
-//! To distinguish these cases, recovery uses the following information:
+//! After a crash, the segments may contain torn batches, and leftovers from earlier runs of the process. A torn batch
+//! was never acknowledged, and must be cut off. In contrast, a batch that was damaged after it became durable may have
+//! held acknowledged data. To distinguish these cases, recovery uses the following information:
 //!
 //! * Each batch header contains the hash of the previous header, so the batches form a chain.
-//! * Each header contains the *epoch* of the process run that wrote it. Every restart raises the epoch.
+//! * Each header contains the *epoch* of the process run that wrote it. Every restart raises the epoch, and epochs
+//!   never decrease along the chain.
 //! * A batch may contain a *witness*, a record that describes earlier durable batches. It includes a copy of each
 //!   batch's *directory*, which is the list of that batch's records.
+//!
+//! A batch is *dead* if a later epoch wrote a batch with the same or a lower sequence. That restart must have cut the
+//! log before the dead batch, so the dead batch is ignored. This holds even if the first batch of the later epoch is
+//! damaged.
 //!
 //! A batch `s` is *covered* if there is proof that it was durable. Any of these is such a proof:
 //!
@@ -19,20 +25,16 @@
 //! * A later batch is so far ahead that it can only have been written after `s` was durable (see `IN_FLIGHT_WINDOW`).
 //! * The manifest lists a full segment whose last batch is `s` or later.
 //!
-//! The walk goes from one sequence to the next, wherever the batches are stored:
+//! Recovery walks through the sequences in order. For each, it looks for a batch that continues the chain:
 //!
-//! ```text
-//!   at sequence s, after the header with hash h, in epoch e
-//!     a batch s that chains to h, of epoch >= e  ── intact ───────────────> keep it, go to s + 1
-//!        (of several, the greatest epoch)        ── damaged, s covered ───> keep the good records, go to s + 1
-//!                                                ── damaged, uncovered ───> torn: cut the log here
-//!     none ── s covered, its segment was freed ──> continue at the start of the next segment
-//!          ── s covered otherwise ───────────────> lost: skip it, using a witness if there is one
-//!          ── s uncovered ───────────────────────> the log ends here
-//! ```
-//!
-//! A batch is *dead* if a later epoch wrote a batch with the same or a lower sequence. Epochs never decrease along the
-//! log. So batches that a restart has cut off never come back, even if the first batch of that restart is damaged.
+//! | batch | covered | action |
+//! | --- | --- | --- |
+//! | intact | either | keep it |
+//! | damaged | yes | keep its undamaged records |
+//! | damaged | no | it is torn, so end the log before it |
+//! | not found, its segment was freed | yes | continue with the next segment |
+//! | not found for another reason | yes | record it as lost, and continue |
+//! | not found | no | end the log |
 
 use crate::limits::WITNESSED_BATCHES_MAX;
 use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
@@ -69,13 +71,14 @@ pub enum SegmentCondition {
     /// Parts of the file cannot be read, but it begins like an unused segment. It holds no batches, and must not be
     /// used.
     UnreadableSpare,
-    /// The file is missing or too short. The manifest lists a segment only after its file was completely created, so
-    /// any batches in it are lost.
+    /// The file is missing or too short, and any batches in it are lost. An interrupted creation cannot be the cause,
+    /// because the manifest lists a segment only after its file is complete.
     Missing,
 }
 
 impl ScannedSegment {
-    /// Returns whether the segment may have held batches, and neither its header nor the manifest shows which.
+    /// Returns whether the segment may have held batches whose sequences are unknown. This is the case if the file is
+    /// damaged or missing, has no usable header, and is not marked as full.
     pub(crate) fn is_suspect(&self) -> bool {
         match self.condition {
             SegmentCondition::Torn | SegmentCondition::Unreadable | SegmentCondition::Missing => {
@@ -87,8 +90,8 @@ impl ScannedSegment {
         }
     }
 
-    /// Returns the sequence of the segment's first batch and the hash that this batch chains to, as far as they are
-    /// known.
+    /// Returns the sequence of the segment's first batch, if it is known. The second value is the hash of the header
+    /// before that batch, if the segment's header provides it.
     fn start(&self) -> Option<(u64, Option<HeaderHash>)> {
         let header = self
             .header
@@ -119,7 +122,7 @@ pub(crate) enum Link {
         first: u64,
         /// The sequence of the last lost batch.
         sequence: u64,
-        /// The location, header hash and directory of the batch, if a witness describes it. In that case the link
+        /// A witness's description of the batch: its location, header hash and directory. If this is `Some`, the link
         /// stands for a single batch.
         item: Option<WitnessItem>,
     },
@@ -156,7 +159,8 @@ impl Link {
 pub(crate) struct ChainTail {
     /// Sequence of the next batch.
     pub(crate) sequence: u64,
-    /// The hash that the next batch must chain to. Unknown if the last batch is lost and no witness describes it.
+    /// The hash of the last batch's header, which the next batch must contain. `None` if it is unknown, for example
+    /// because the last batch is lost and no witness describes it.
     pub(crate) previous: Option<HeaderHash>,
     /// The segment and offset at which the last batch ends. `None` if there is no batch, or its location is unknown.
     pub(crate) address: Option<(SegmentName, u32)>,
@@ -176,8 +180,8 @@ pub struct Chain {
     pub(crate) epoch_max: u64,
 }
 
-/// Builds the chain from all batches that were found. `live` holds the segments that the manifest lists. The chain
-/// starts at sequence `first` if no segment or batch shows where it starts.
+/// Builds the chain from all batches that were found. `live` holds the segments that the manifest lists. `first` is the
+/// starting sequence to use if no segment or batch provides one.
 pub(crate) fn follow(found: Vec<FoundBatch>, live: &[ScannedSegment], first: u64) -> Chain {
     ChainWalk::new(found, live, first).run()
 }
@@ -331,7 +335,7 @@ impl<'a> ChainWalk<'a> {
         self.is_overwritten(batch.header.recovery_epoch, batch.header.sequence)
     }
 
-    /// Returns whether an epoch after `epoch` wrote a batch with `sequence` or a lower sequence.
+    /// Returns whether a batch with this epoch and sequence is dead: a later epoch wrote the same or a lower sequence.
     fn is_overwritten(&self, epoch: u64, sequence: u64) -> bool {
         let later = self.epoch_starts.range(epoch + 1..);
         later
@@ -349,6 +353,7 @@ impl<'a> ChainWalk<'a> {
         later.filter(|batch| batch.header.recovery_epoch >= self.epoch && !self.is_dead(batch))
     }
 
+    /// Returns whether there is proof that batch `sequence` was durable. The module documentation lists the proofs.
     fn is_covered(&self, sequence: u64) -> bool {
         self.full_segments()
             .any(|full| full.last_sequence >= sequence)
@@ -371,7 +376,7 @@ impl<'a> ChainWalk<'a> {
         by_manifest.or_else(|| self.witness_item(sequence).map(|item| item.hash))
     }
 
-    /// Returns the description of batch `sequence` from the latest witness that is not dead.
+    /// Returns the description of batch `sequence` from the newest witness in a batch that is not dead.
     fn witness_item(&self, sequence: u64) -> Option<&WitnessItem> {
         let witnessed = self.witnessed.get(&sequence)?.iter().filter(|witnessed| {
             let WitnessedBatch {
@@ -388,8 +393,8 @@ impl<'a> ChainWalk<'a> {
             .map(|witnessed| &witnessed.item)
     }
 
-    /// Checks whether batch `sequence` is absent because its segment was freed. If so, returns the sequence at which
-    /// the log continues, and the hash that this next batch chains to.
+    /// Checks whether batch `sequence` is absent because its segment was freed. If so, returns the `start` of the
+    /// segment in which the log continues.
     ///
     /// A segment counts as freed only if a full segment in the manifest ends directly before `sequence`, and no other
     /// listed segment could have held the absent batches.
@@ -406,8 +411,9 @@ impl<'a> ChainWalk<'a> {
         let starts = || self.live.iter().filter_map(ScannedSegment::start);
         let behind = starts().filter(|(first, _)| *first > sequence);
         let next = behind.min_by_key(|(first, _)| *first)?;
-        // The manifest marks segments as full in the order in which they were used. So if the next segment is marked,
-        // an unmarked segment with unknown contents was used later or never, and cannot have held the absent batches.
+        // A segment with unknown contents might have held the absent batches. This is ruled out if the next segment is
+        // marked as full. Segments are marked in the order of their use, so an unmarked one was then used later, or
+        // never.
         let is_next_listed = self
             .full_segments()
             .any(|full| full.first_sequence == next.0);
@@ -420,6 +426,7 @@ impl<'a> ChainWalk<'a> {
         is_gone.then_some(next)
     }
 
+    /// Appends `batch` to the chain.
     fn keep(&mut self, batch: FoundBatch) {
         let (sequence, epoch) = (batch.header.sequence, batch.header.recovery_epoch);
         assert!(
@@ -437,8 +444,8 @@ impl<'a> ChainWalk<'a> {
         self.links.push(Link::Kept(batch));
     }
 
-    /// Keeps a damaged batch. If its directory is damaged and a witness has a copy, records the batch as `Link::Lost`
-    /// instead, so that it is read again with that copy.
+    /// Appends a damaged batch to the chain. If its directory is damaged and a witness has a copy, appends a
+    /// `Link::Lost` instead. Recovery then reads the batch again, using that copy.
     fn keep_damaged(&mut self, batch: FoundBatch) {
         let item = match batch.has_directory {
             true => None,
@@ -455,9 +462,11 @@ impl<'a> ChainWalk<'a> {
         }
     }
 
+    /// Appends a `Link::Lost` that starts at sequence `first`, and advances the walk past it.
     fn skip_lost(&mut self, first: u64) {
         let item = self.witness_item(first).cloned();
-        // Skip all unknown batches at once, up to the next sequence that a batch, a witness or a segment mentions.
+        // If no witness describes batch `first`, skip the whole gap at once. The gap ends before the next sequence that
+        // a batch, a witness or a segment mentions.
         let known = [
             self.batches
                 .range(first + 1..)

@@ -1,11 +1,11 @@
-//! Analyses the files of a log without changing them.
+//! Analyses the files of a log without changing them, and decides whether each replica in the log is intact.
 //!
-//! This is the read-only half of recovery. Its result depends only on the bytes on disk, so a tool that inspects the
-//! files reaches the same verdicts as a node that starts.
+//! This is the read-only half of recovery. Its result depends only on the bytes on disk, so an inspection tool reaches
+//! the same conclusions as a starting node.
 //!
-//! The log consists of *batches* (durable writes, numbered by their *sequence*), which are stored in files called
-//! *segments*. A loss is *unidentified* if recovery cannot determine which records a damaged batch contained, so that
-//! any group may be affected.
+//! The log consists of *batches*, each of which is one durable write and is numbered by its *sequence*. Batches are
+//! stored in files called *segments*, which the log's *manifest* lists. A loss is *unidentified* if recovery cannot
+//! determine which records a damaged batch contained. Such a loss may affect any Raft group in the log.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -21,20 +21,21 @@ use crate::storage::recovery::reading::window::ReadWindow;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The result of analysing a log: its segments and batches, and the state and verdict of each replica.
+/// The result of analysing a log: its segments, its batches, and the state and health of each replica.
 #[derive(Debug)]
 pub struct Findings {
-    /// The segments that the log's manifest (its list of segments) names, in that order.
+    /// The segments that the manifest lists, in the manifest's order.
     pub live: Vec<ScannedSegment>,
-    /// The batches that belong to the log. Their records have been moved to `groups`.
+    /// The batches that belong to the log. The information from their records is in `groups`, not here.
     pub chain: Chain,
-    /// The sequences of the damaged batches whose lost records could not be identified. A range of lost batches appears
-    /// as its last sequence. If the end of the log may be missing, the sequence after that end is included too.
+    /// The sequences of the batches with unidentified losses. A range of lost batches is represented by its last
+    /// sequence. If the newest segment may be missing, the list also has the sequence that follows the last batch of
+    /// `chain`.
     pub unidentified: Vec<u64>,
     /// The number of damaged batches. A range of consecutive lost batches may count as one.
     pub(crate) damaged_count: usize,
-    /// The numbers of the segments that contain records which cancel older records, such as truncations, or damaged
-    /// records that might have done so.
+    /// The numbers of the segments that contain *cancellations*: records that invalidate older records, such as
+    /// truncations. Damaged records count too, because they might have been cancellations.
     pub(crate) cancelling_segments: BTreeSet<u32>,
     /// Every replica in the log, by group.
     pub groups: Vec<RecoveredGroup>,
@@ -69,9 +70,10 @@ pub async fn analyze<D: Disk>(
     })
 }
 
-/// Returns the sequences of all batches with unidentified losses. If a missing segment may have been the newest, the
-/// log may have continued beyond the end that was found. The result then also includes the first sequence after that
-/// end.
+/// Returns the sequences of all batches with unidentified losses, and removes them from `collected`.
+///
+/// If a missing segment may have been the newest, it may have held batches after the end of `chain`. The sequence of
+/// the first such batch is then included too.
 fn all_unidentified(
     collected: &mut CollectedFacts,
     live: &[ScannedSegment],
@@ -90,8 +92,8 @@ fn all_unidentified(
     unidentified
 }
 
-/// Returns whether the log continued in another segment after `segment`. The log never returns to a segment that it has
-/// left.
+/// Returns whether the log continued in another segment after `segment`. If so, `segment` is not the newest, because
+/// the log never returns to an earlier segment.
 fn was_left(segment: SegmentName, chain: &Chain) -> bool {
     let placed = chain.links.iter().filter_map(Link::segment_and_hash);
     let mut from_there = placed.skip_while(|(name, _)| *name != segment);

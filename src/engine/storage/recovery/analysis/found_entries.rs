@@ -1,14 +1,15 @@
-//! Tracks the entries of one group while recovery replays the records of the log.
+//! Tracks the entries of one Raft group while recovery replays the records of the log.
 //!
 //! An entry is *good* if it can be read, and *faulty* otherwise. For a good entry, `FoundEntries` stores the location
-//! on disk, in the same `TailIndex` that the running log uses. For a faulty entry, it stores what is known about it,
-//! but no location.
+//! on disk in a `TailIndex`, which the running log takes over later. For a faulty entry, it stores only a
+//! `FaultyEntry`.
 //!
-//! A `TailIndex` consists of *items*. Each locates consecutive entries within one *batch* (one durable write of the
-//! log).
+//! A `TailIndex` consists of *items*. Each item locates consecutive entries within one *batch* (one durable write of
+//! the log).
 //!
-//! In an intact log, each entry either follows the previous entry or comes after a truncation. In a damaged log, any
-//! entry may replace any other. That case is supported too, but is slower.
+//! In an intact log, each replayed entry goes at the end, because a truncation record has removed any older entry with
+//! its index. In a damaged log, that record may be lost, so an entry may overwrite one in the middle. This case is
+//! supported too, but is slower.
 
 use crate::storage::memory::index::{IndexItem, Stretch, TailIndex};
 use crate::storage::recovery::reading::fact::GapCondition;
@@ -69,16 +70,16 @@ impl EntrySpan {
 pub(crate) struct FoundEntries {
     index: TailIndex,
     faulty: BTreeMap<Index, FaultyEntry>,
-    /// Whether the last item of `index` ends with the most recently stored entry. Only then may the next entry of the
-    /// same batch be merged into that item, because no removed entry lies between the two.
+    /// Whether the next entry may be merged into the last item of `index`. It is `false` after entries were removed or
+    /// inserted out of order, because the merged item's byte range could then include a removed entry.
     can_extend_last: bool,
 }
 
 impl FoundEntries {
     /// Stores the entries of `item`, replacing earlier entries with the same indexes.
     ///
-    /// `gap` says whether the records between the previous item and `item` are readable. If they are not, the two items
-    /// are merged only if they are adjacent on disk.
+    /// If `item` continues the last item within the same batch, the two are merged. `gap` says whether the records
+    /// between them are all readable. If they may be damaged, only items that are adjacent on disk are merged.
     pub(crate) fn store(&mut self, item: &IndexItem, gap: GapCondition) {
         if self.last().is_some_and(|last| last.index >= item.first) {
             self.cut_out(item.first, item.last);
@@ -136,6 +137,7 @@ impl FoundEntries {
         self.can_extend_last = false;
     }
 
+    /// Removes the good and the faulty entries in `first..=last`, and keeps the later entries.
     fn cut_out(&mut self, first: Index, last: Index) {
         let later = self.take_after(last);
         self.index.truncate(first);
@@ -144,7 +146,7 @@ impl FoundEntries {
         self.faulty.append(&mut there.split_off(&last.next()));
     }
 
-    /// Removes the entries after `last` from the index, and returns them as items.
+    /// Removes the good entries after `last`, and returns them as items.
     pub(crate) fn take_after(&mut self, last: Index) -> Vec<IndexItem> {
         let first = last.next();
         if self.index.last().is_none_or(|last| last.index < first) {
@@ -168,7 +170,7 @@ impl FoundEntries {
         }
     }
 
-    /// Returns the position of the last entry, good or faulty.
+    /// Returns the term and index of the last entry, good or faulty.
     pub(crate) fn last(&self) -> Option<Position> {
         let faulty = self.faulty.last_key_value();
         let faulty = faulty.map(|(index, faulty)| Position {
@@ -299,7 +301,7 @@ mod tests {
         }
     }
 
-    /// The batch has two entries with index 2, and the first one was cut off. It is between the entries that remain.
+    /// One batch holds entry 1, a truncated entry 2, and a new entry 2. A merged item would span the truncated entry.
     #[test]
     fn entries_are_not_joined_over_one_that_was_cut_off() {
         let mut held = FoundEntries::default();

@@ -1,13 +1,16 @@
-//! Reads the files of a log, and extracts the facts about each group from its batches.
+//! Reads the files of a log, and extracts *facts* from them. A fact is one statement about a Raft group, for example
+//! that some entries exist.
 //!
-//! A *batch* is one write of the log, and is numbered by its *sequence*. Batches are stored in files called
-//! *segments*, which the log's manifest lists. Recovery calls this file twice:
+//! A *batch* is one write of the log, and is numbered by its *sequence*. Batches are stored in files called *segments*,
+//! which the log's *manifest* lists. Recovery takes these steps:
 //!
-//! 1. `scan_segments` finds all batches on disk. `chain` then decides which of them belong to the log.
-//! 2. `collect_facts` passes the records of those batches to `merge`.
+//! 1. `scan_segments` finds all batches on disk.
+//! 2. The module `chain` decides which of them belong to the log.
+//! 3. `collect_facts` passes the facts from those batches to the module `merge`.
 //!
 //! Each batch has a *directory* that lists its records. A later batch may hold a copy of that directory in its
-//! *witness* record. If neither is readable, the loss is *unidentified*: it is unknown which records were lost.
+//! *witness* record. If both the directory and the copy are unreadable, it is unknown which records were lost. Such a
+//! loss is *unidentified*.
 
 use crate::limits::SEGMENT_HEADER_BYTES;
 use crate::storage::device::disk::Disk;
@@ -40,10 +43,10 @@ pub(crate) struct ScannedLog {
 /// How much of each batch is kept in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detail {
-    /// Everything that `Headers` keeps, and a summary of the records. The summary omits bulk data, such as the payloads
-    /// of commands.
+    /// Keep a summary of the records, as well as the headers. The summary omits bulk data, such as the payloads of
+    /// commands.
     Records,
-    /// Only what is needed to decide whether the batch is part of the log.
+    /// Keep only what is needed to decide whether the batch is part of the log.
     Headers,
 }
 
@@ -100,9 +103,11 @@ pub(crate) async fn scan_segments<D: Disk>(
 }
 
 /// Returns whether the batch belongs to the current use of its segment. Segment files are reused without being erased,
-/// so a file may also contain batches of an earlier use. The current use began at the sequence and the recovery epoch
-/// (a number that rises with each restart) in the segment's header. This check also excludes old batches that carry the
-/// current generation number (the count of the file's uses).
+/// so a file may also contain older batches.
+///
+/// `scan` has already compared the file's reuse count, but an old batch can carry the current count. So this function
+/// checks the batch's sequence and *recovery epoch* (a number that rises with each restart). Neither may be lower than
+/// in the segment's header. Without a header, every batch passes.
 fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
     header.is_none_or(|header| {
         batch.header.sequence >= header.first_sequence
@@ -110,11 +115,12 @@ fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
     })
 }
 
-/// Marks the first batch of a segment as damaged if the segment's header does not match it, unless the manifest lists
-/// the segment as full.
+/// Marks the first batch of a segment as damaged if the segment's header is missing or does not match the batch. Does
+/// nothing if the manifest lists the segment as full.
 ///
-/// Header and batch are written together, so either that write was torn, or the header was damaged later. `chain`
-/// distinguishes the two cases by whether the batch is known to have been durable.
+/// The header is written together with the first batch. So a mismatch means either that this write was torn, or that
+/// the header was damaged later. The module `chain` decides which, by checking whether the batch is known to have been
+/// durable.
 fn mark_if_header_differs(
     first: &mut FoundBatch,
     entry: &SegmentEntry,
@@ -131,7 +137,7 @@ fn mark_if_header_differs(
     }
 }
 
-/// Drops the witnesses' copies of the directories of intact batches. These copies are not needed.
+/// Saves memory by dropping each witness's copy of a directory if the original batch is intact.
 fn drop_directory_copies(batches: &mut [FoundBatch]) {
     let intact = batches.iter().filter(|batch| batch.is_intact);
     let intact: BTreeSet<HeaderHash> = intact.map(|batch| batch.hash).collect();
@@ -152,13 +158,13 @@ pub(crate) struct CollectedFacts {
     pub(crate) unidentified: Vec<u64>,
     /// The number of batches that are damaged or lost. A range of consecutive lost batches may count as one.
     pub(crate) damaged_count: usize,
-    /// The numbers of the segments that contain records which cancel older records, such as truncations, or damaged
-    /// records that might have done so.
+    /// The numbers of the segments that contain *cancellations*: records that invalidate older records, such as
+    /// truncations. Damaged records count too, because they might have been cancellations.
     pub(crate) cancelling_segments: BTreeSet<u32>,
 }
 
-/// Collects the facts from all batches of the log, and removes their records from `chain`. A batch that is known only
-/// from a witness is read again, using the witness's copy of its directory.
+/// Collects the facts from all batches of the log. This takes the `summary` out of each batch in `chain`. A lost batch
+/// that a witness describes is read again, using the witness's copy of its directory.
 ///
 /// # Errors
 /// Fails if this process cannot open a segment, for example for lack of permission.

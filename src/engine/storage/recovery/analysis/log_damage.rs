@@ -1,20 +1,17 @@
 //! Holds the surviving data of a damaged replica, and finds the entries that it lacks.
 //!
-//! Often a damaged replica has lost only some entries, of which the other members have identical copies. Such a replica
-//! can be repaired by fetching those entries. It need not be replaced by a new member, or receive a checkpoint (a
-//! snapshot).
+//! Often a damaged replica has lost only some entries, of which the other members have identical copies. Fetching those
+//! entries repairs the replica. That avoids replacing the replica, or sending it a checkpoint (a snapshot).
 //!
-//! A range of missing entries is a *hole*. It is described by its first index, and by the index and term of an entry at
-//! or after its end. By Raft's log matching property, any member that has that entry also has the right entries before
-//! it.
+//! A range of missing entries is a *hole*. To ask for the right entries, the replica needs a known *position* (an index
+//! and a term) at or after the end of the hole. By Raft's log matching property, any member that has the entry at that
+//! position also has the right entries before it.
 //!
-//! ```text
-//!   local log   7  8  ×  ×  11  12      × = missing
-//!   hole              9 ... 11, term 4
-//! ```
+//! For example, suppose that entries 9 and 10 are missing, and entry 11 has term 4. The hole then has `first` 9, and
+//! its `last` is index 11 with term 4.
 //!
-//! The fetched entries are appended to the log as ordinary records. They are newer than the damaged records, so they
-//! also take precedence at every later start.
+//! The fetched entries are appended to the log as ordinary records. Later recoveries prefer them to the damaged
+//! records, because they are newer.
 
 use crate::storage::memory::index::IndexItem;
 use crate::storage::recovery::analysis::merge::{Loss, MergedGroup};
@@ -41,8 +38,8 @@ pub struct LogDamage {
 pub struct Hole {
     /// The index of the first missing entry.
     pub first: Index,
-    /// The position of the last missing entry or, if its term is unknown, of the first known entry after the hole. A
-    /// log that contains this position has the same entries up to it.
+    /// The position of the last missing entry. If that entry's term is unknown, this is instead the position of the
+    /// first entry after the hole. Any member whose log contains this position can supply the missing entries.
     pub last: Position,
 }
 
@@ -82,8 +79,8 @@ impl LogDamage {
         hole.or_else(|| self.lost_end(expected))
     }
 
-    /// Returns the entries that are missing at the end of the log, from `first` on. Such a loss is revealed by a head
-    /// record (a periodic summary of the replica) that names a later last entry.
+    /// Returns the hole at the end of the log that starts at `first`, if there is one. The log periodically writes a
+    /// *head record*, which names the replica's last entry. If that entry was not found, the end of the log is missing.
     fn lost_end(&self, first: Index) -> Option<Hole> {
         let mut losses = self.merged.losses.iter();
         losses.find_map(|(_, loss)| match loss {
@@ -115,7 +112,8 @@ impl LogDamage {
         })
     }
 
-    /// Returns the highest index up to [`Self::intact_end`] that is known to be committed.
+    /// Returns the highest index that is known to be committed, capped at [`Self::intact_end`]. The sources are the
+    /// checkpoint, and the commit index that the replica saved in its `recollections`.
     #[must_use]
     pub fn committed(&self) -> Index {
         let remembered = Memory::decode(&self.merged.recollections).unwrap_or_default();
@@ -128,8 +126,8 @@ impl LogDamage {
             .min(self.intact_end().index)
     }
 
-    /// Discards the recorded losses, and all entries from the first missing entry on. Also excludes the replica from
-    /// quorums.
+    /// Gives up on the lost data, on an operator's decision. Clears the recorded losses, and discards all entries from
+    /// the first hole on. Also excludes the replica from quorums.
     pub(crate) fn forget_losses(&mut self) {
         if let Some(hole) = self.hole() {
             self.merged.entries.truncate(hole.first);
@@ -137,13 +135,15 @@ impl LogDamage {
         }
         self.merged.losses.clear();
         self.unidentified.clear();
-        // The replica may have forgotten votes or entries, so `Standing::Split` excludes it from quorums. That stays
-        // safe even if the operator's forced recovery, which accepts these losses, is interrupted.
+        // The replica may have forgotten votes or entries, so it must not count in a quorum. `Standing::Split` ensures
+        // this, even if the rest of the operator's recovery procedure is interrupted.
         self.merged.hard_state.standing = Standing::Split;
     }
 
-    /// Returns whether the log is known to contain `entry`, readable or not. Returns `false` if records other than
-    /// entries may be lost, because an entry that seems present may then have been truncated.
+    /// Returns whether the log is known to contain `entry`, readable or not.
+    ///
+    /// Returns `false` if any record other than an entry may be lost. The lost record could be a truncation that
+    /// removed `entry`.
     #[must_use]
     pub fn is_known_to_contain(&self, entry: Position) -> bool {
         if !self.lacks_only_entries
@@ -170,8 +170,8 @@ impl LogDamage {
         })
     }
 
-    /// Detaches the entries after `hole`, until `reattach` is called. Otherwise, each entry that is filled in would
-    /// have to move all of them.
+    /// Detaches the entries after `hole`, until `reattach` is called. This makes filling the hole cheap, because
+    /// inserting an entry moves all later entries.
     pub fn detach_after(&mut self, hole: Hole) -> EntriesAfterHole {
         EntriesAfterHole(self.merged.entries.take_after(hole.last.index))
     }
@@ -189,7 +189,8 @@ impl LogDamage {
 
 impl Hole {
     /// Returns whether an entry with this `index` and `term` can be the first entry of the hole. `before` is the term
-    /// of the preceding entry. Terms never decrease along a log.
+    /// of the preceding entry. Terms never decrease along a log, so `term` must lie between `before` and the term of
+    /// `self.last`.
     #[must_use]
     pub fn accepts_next(&self, index: Index, term: Term, before: Term) -> bool {
         let is_last = index == self.last.index;

@@ -1,31 +1,31 @@
-//! Computes the stored state of each group by replaying the log's records, and tracks which data was lost.
+//! Computes the stored state of each Raft group by replaying the log's records, and tracks which data was lost.
 //!
-//! The log consists of *batches*, each of which is one durable write and is numbered by its *sequence*. A record's
-//! *origin* is the sequence of its batch and its offset in that batch. The records of a batch arrive here as *facts* in
-//! any order, so they are sorted by origin and then applied. It is enough to sort one batch at a time, because the
-//! batches arrive in log order.
+//! The log consists of *batches*, each of which is one durable write and is numbered by its *sequence*. Batches are
+//! stored in files called *segments*. A record's *origin* is the sequence of its batch and its offset in that batch.
+//!
+//! Records arrive here as *facts*: a fact describes one record or several adjacent ones. The batches arrive in log
+//! order, but the facts within a batch do not. So each batch's facts are sorted by origin and then applied.
 //!
 //! The records have these effects:
 //!
 //! * An entry replaces any earlier entry with the same index.
 //! * A truncation removes all entries from its index on.
-//! * The hard states with the greatest term supply the vote. The last of them also supplies `standing` and `copied_to`.
-//!   Two different votes in one term are corruption.
-//! * A *pointer* completes a checkpoint (a snapshot). Pointers are ranked first by *stream epoch*, the number of
-//!   checkpoints received from other members or a backup so far, and then by index. The last pointer of the highest
-//!   rank wins. The pointer of a received checkpoint also removes the older entries.
+//! * A hard state (term and vote) is ignored if its term is older than the current one. Two different votes in one term
+//!   are corruption. The last hard state of the greatest term supplies `standing` and `copied_to`.
+//! * A *pointer* is the record that completes a checkpoint (a snapshot). The checkpoint with the highest *stream epoch*
+//!   wins, and among those the one with the highest index. The stream epoch counts the checkpoints that the replica has
+//!   received from other members or a backup. The pointer of a received checkpoint also removes the older entries.
 //! * The removal of a replica discards everything that came before it.
-//! * A state machine may keep some entries as part of its state. The location of such an entry is remembered even if
+//! * A state machine may *keep* some entries as part of its state. The location of such an entry is remembered even if
 //!   the entry is truncated later. A later copy of the entry replaces that location.
-//! * *Recollections* replace earlier recollections. They record the commit progress of the replica, and the terms and
-//!   entries that the other members have acknowledged.
+//! * *Recollections* record the replica's commit progress, and what the other members have acknowledged. The last such
+//!   record wins.
 //! * An `Accepted` record, written on an operator's decision, clears all earlier losses.
 //! * A *head record* periodically repeats a replica's identity, hard state, last entry and checkpoint index. A mismatch
 //!   with the replayed state reveals a loss.
 //!
-//! Damaged records are replayed too. An unreadable entry occupies its index until a later truncation or entry replaces
-//! it. If it is unknown which records a damaged batch contained, any group may be affected, unless a later head record
-//! shows that the group lost nothing.
+//! Damaged records are replayed too, if it is known what they were. An unreadable entry occupies its index until a
+//! later truncation or entry replaces it. Losses of unknown records are left to the module `verdict`.
 
 use crate::storage::contents::{RecordAddress, ReplicaIdentity};
 use crate::storage::format::directory::RunClass;
@@ -63,15 +63,16 @@ impl FoundCheckpoint {
 pub(crate) enum Loss {
     /// A term or a vote may be forgotten.
     HardState,
-    /// Two different votes were found in this term.
+    /// Two different votes were found in the given term.
     TwoVotes(Term),
-    /// A record that truncated the log from this index on is damaged, or a head record shows that such a record is
-    /// missing.
+    /// A truncation from the given index on was lost. Either its record is damaged, or the replayed log is longer than
+    /// a head record says.
     Truncation(Index),
-    /// A record of the class `RunClass::Other` is damaged, and had this index in its header. Typically it was a chunk
-    /// or the pointer of a checkpoint.
+    /// A record that fits no other variant is damaged, typically a chunk or the pointer of a checkpoint. The value is
+    /// the index in that record's header.
     Other(Index),
-    /// A head record names this position as the last entry, but the replayed log does not end there.
+    /// A head record names the given position as the last entry, but the replayed log ends earlier or with another
+    /// term.
     Head(Position),
     /// A head record names a checkpoint at this index, but that checkpoint was not found.
     Pointer(Index),
@@ -93,7 +94,8 @@ pub(crate) struct MergedGroup {
     pub(crate) configurations: BTreeMap<Index, Vec<u8>>,
     pub(crate) checkpoint: Option<FoundCheckpoint>,
     pub(crate) losses: Vec<(Origin, Loss)>,
-    /// The sequence of the last batch with a head, `created` or `Accepted` record of the group.
+    /// The sequence of the last batch that confirmed the group's state with a head, `Created` or `Accepted` record.
+    /// `verdict` compares it with the batches in which unknown records were lost.
     pub(crate) head_sequence: u64,
     /// The sequence of the last batch with an `Accepted` record, by which an operator accepted the replica's losses.
     pub(crate) accepted_sequence: u64,
@@ -141,6 +143,7 @@ impl FactMerger {
     }
 }
 
+/// Applies one fact to the state of its group.
 fn merge(groups: &mut BTreeMap<GroupId, MergedGroup>, group: GroupId, origin: Origin, fact: Fact) {
     if let Fact::Record(record, _) = &fact
         && record.content == Content::Removed
@@ -158,6 +161,7 @@ fn merge(groups: &mut BTreeMap<GroupId, MergedGroup>, group: GroupId, origin: Or
 }
 
 impl MergedGroup {
+    /// Applies one readable record.
     pub(crate) fn apply(&mut self, origin: Origin, record: FoundRecord, address: FoundAddress) {
         let FoundRecord {
             fields, content, ..
@@ -252,7 +256,7 @@ impl MergedGroup {
         self.entries.store(&item, gap);
     }
 
-    /// Clears each `Loss::Head` whose missing entry is in `run`, and so has been written again.
+    /// Clears each `Loss::Head` whose entry is in `run`. That entry has been written again, so it is no longer missing.
     fn clear_losses_rewritten(&mut self, run: &EntryRun) {
         self.losses.retain(|(_, loss)| match loss {
             Loss::Head(named) => {
@@ -284,8 +288,9 @@ impl MergedGroup {
     /// Clears the losses that a truncation at `from` makes irrelevant, because the affected entries would be gone
     /// anyway.
     ///
-    /// A head record may name an entry at or after `from` that is absent only because its segment was freed. Nothing is
-    /// missing in that case, provided that the log now ends directly before `from`.
+    /// A `Loss::Head` at or after `from` is cleared only if the log now ends directly before `from`. Otherwise, entries
+    /// before `from` are missing too. (Such a loss can be a false alarm: the truncated entries are absent if their
+    /// segment was freed.)
     fn clear_losses_from(&mut self, from: Index) {
         let is_complete_before = self.last().index == from.previous();
         self.losses.retain(|(_, loss)| match loss {
@@ -297,6 +302,7 @@ impl MergedGroup {
             | Loss::Pointer(_)
             | Loss::Creation => true,
         });
+        // A remaining `Loss::Head` concerns only the entries before `from`.
         for (_, loss) in &mut self.losses {
             if let Loss::Head(named) = loss {
                 named.index = named.index.min(from.previous());
@@ -304,8 +310,8 @@ impl MergedGroup {
         }
     }
 
-    /// Applies a stored term and vote. This repairs an earlier `Loss::HardState`, because terms only grow, and this
-    /// record was written later than the lost one.
+    /// Applies a stored term and vote. This repairs an earlier `Loss::HardState`, because each hard state supersedes
+    /// those written before it.
     fn apply_hard_state(&mut self, origin: Origin, hard_state: HardState) {
         self.losses
             .retain(|(lost, loss)| *loss != Loss::HardState || *lost > origin);
@@ -329,14 +335,16 @@ impl MergedGroup {
         }
     }
 
+    /// Applies a head record, and records a loss for each mismatch with the replayed state.
     fn apply_head(&mut self, origin: Origin, head: HeadRecord) {
         let identity = ReplicaIdentity {
             incarnation: head.incarnation,
             replica: head.replica,
             recovery_number: head.recovery_number,
         };
-        // Take the recovery number (which a forced recovery changes) from the head record. Earlier versions of Margay
-        // may have freed the segment with the `Recovered` record.
+        // The *recovery number* in a replica's identity changes when an operator forces the group to continue without
+        // its quorum. The `Recovered` record of that change may be gone, because earlier versions of Margay could free
+        // its segment. So trust the number in the head record.
         self.set_recovery_number(head.recovery_number);
         if *self.identity.get_or_insert(identity) != identity {
             self.losses.push((origin, Loss::Creation));
@@ -367,8 +375,9 @@ impl MergedGroup {
         {
             self.losses.push((origin, Loss::Creation));
         }
-        // Of two pointers with the same rank, the later wins. A group without new entries repeats its checkpoint at the
-        // same index, so that the segment with the previous copy can be freed. Parts of that copy may already be gone.
+        // If two pointers have the same rank, the later must win. An idle group rewrites its checkpoint at the same
+        // index, so that the segments with the earlier copy can be freed. Parts of the earlier copy may therefore be
+        // gone.
         let rank = |pointer: &CheckpointPointer| (pointer.stream_epoch, pointer.at.index);
         if self
             .checkpoint
@@ -377,6 +386,8 @@ impl MergedGroup {
         {
             return;
         }
+        // `first_origin` is nonzero only for a received checkpoint. The entries that it replaces are in batches before
+        // that sequence.
         if pointer.first_origin > 0 {
             self.apply_received_checkpoint(&pointer);
         }
@@ -395,9 +406,10 @@ impl MergedGroup {
         });
     }
 
-    /// Applies the pointer of a checkpoint that was received from another member or a backup. Entries up to the
-    /// checkpoint that were written before it was installed are removed. `pointer.tail` says whether the later entries
-    /// stay.
+    /// Applies the pointer of a checkpoint that was received from another member or a backup.
+    ///
+    /// Removes the entries up to the checkpoint's index, if they were written before the checkpoint was installed.
+    /// `pointer.tail` says whether the entries after that index stay.
     fn apply_received_checkpoint(&mut self, pointer: &CheckpointPointer) {
         let at = pointer.at.index;
         self.entries
@@ -424,6 +436,7 @@ impl MergedGroup {
             }
             RunClass::HardState => self.losses.push((origin, Loss::HardState)),
             RunClass::Truncation => self.losses.push((origin, Loss::Truncation(bad.first))),
+            // An older `Recollections` record serves instead. Lost copies of kept entries are not checked here.
             RunClass::Recollections | RunClass::Relocated => {}
             RunClass::Other => self.losses.push((origin, Loss::Other(bad.first))),
         }

@@ -1,16 +1,16 @@
 //! Determines which batches (durable writes) belong to the log, and whether each replica has lost any data. This module
 //! writes nothing.
 //!
-//! `findings` runs these steps:
+//! `findings` is the entry point, and runs these steps:
 //!
-//! ```text
-//!   segments ──gather──> batches ──chain──> the log ──gather, merge──> state per group ──verdict──> status
-//! ```
+//! 1. `gather` scans the log's files for batches.
+//! 2. `chain` selects the batches that belong to the log.
+//! 3. `merge` replays their records to compute the state of each replica. It tracks the entries with `found_entries`.
+//! 4. `verdict` decides whether each replica is intact or damaged.
 //!
-//! `found_entries` tracks a group's entries during the merge. `log_damage` holds the surviving data of a damaged
-//! replica for its repair.
+//! `log_damage` holds the surviving data of a damaged replica for its repair.
 //!
-//! Invariant: the result depends only on the bytes on disk, and not on the order in which the segments are scanned.
+//! Invariant: the result depends only on the bytes on disk, and not on the order in which the files are scanned.
 
 pub mod chain;
 pub mod findings;

@@ -1,8 +1,8 @@
 //! Decides whether each recovered replica may serve, or is damaged.
 //!
 //! Raft is safe only if a replica remembers its votes and the entries that it has acknowledged. So a replica that may
-//! have lost any of these does not serve until it has been repaired or replaced; see `shard::repair`. The verdict uses
-//! only what is certain without asking other nodes. The other replicas in the same log do not wait for the repair.
+//! have lost any of these does not serve until it has been repaired or replaced; see `shard::repair`. The decision is
+//! made locally, without asking other nodes. Intact replicas in the same log do not wait for the repair.
 //!
 //! This file uses these terms:
 //!
@@ -10,8 +10,8 @@
 //! * A loss is *unidentified* if it is unknown which records a damaged batch contained.
 //! * A *head record* periodically repeats a replica's identity, term, vote and last entry, and so reveals earlier
 //!   losses.
-//! * A *pointer* is the record that completes a checkpoint (a snapshot).
-//! * The *floor* is the position after which the replica's entries begin.
+//! * A checkpoint (a snapshot) is stored as *chunks*, followed by a *pointer* record that completes it.
+//! * The *floor* is the position (index and term) up to which entries have been discarded.
 //! * An entry is *faulty* if its index and term are known, but it cannot be read. A readable entry is *good*.
 
 use crate::storage::contents::ReplicaIdentity;
@@ -41,8 +41,7 @@ pub enum Damage {
     HardState,
     /// Two different votes were found in one term. No crash can cause this.
     TwoVotes,
-    /// An unidentified loss: records of unknown groups were lost, and no later head record shows that this replica was
-    /// not affected. Despite the name, this does not refer to a damaged head record.
+    /// An unidentified loss may have affected this replica: some records were lost, and it is unknown which.
     Head,
     /// A truncation is lost, so entries that seem valid may have been deleted.
     Truncation,
@@ -100,7 +99,7 @@ impl GroupStatus {
     }
 }
 
-/// Consecutive entries of one term.
+/// The start of a series of consecutive entries with one term. The series ends where the next one starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TermRun {
     /// Index of the first entry.
@@ -134,13 +133,12 @@ pub struct RecoveredGroup {
     pub last: Position,
     /// The indexes and payloads of the membership changes after the floor, in order.
     ///
-    /// The list may begin with one earlier change, the configuration in force at the floor. That item is left out after
-    /// an unidentified loss that no operator has accepted, because a newer configuration may have been lost.
+    /// If it was found, the last change at or before the floor comes first. It is omitted if the log has an
+    /// unidentified loss that no operator has accepted, because a newer change may have been lost.
     pub configurations: Vec<(Index, Vec<u8>)>,
     /// The newest checkpoint, or `None` if the replica starts from its `created` record.
     pub checkpoint: Option<FoundCheckpoint>,
-    /// The locations of the good entries from the first readable index on; see the table at the function `floor`. The
-    /// running log takes over this index.
+    /// The disk locations of the good entries that the replica retains. The running log takes over this table.
     pub(crate) index: TailIndex,
     /// The locations of the entries that the state machine may *keep*. It keeps an entry by referring to it in the log,
     /// instead of copying its payload. The running log takes over these locations.
@@ -152,8 +150,8 @@ pub struct RecoveredGroup {
 }
 
 impl RecoveredGroup {
-    /// Returns the locations of the readable entries from `first` on, for a backup or an inspection. For a damaged
-    /// replica, this includes entries at or below the checkpoint that `index` omits.
+    /// Returns the locations of the good entries from `first` on, for a backup or an inspection. For a damaged replica,
+    /// this includes old entries that the field `index` omits.
     pub fn salvaged_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
         let salvaged = self.damage.iter().flat_map(|it| it.merged.entries.items());
         let intact = self.damage.is_none().then(|| self.index.from(first));
@@ -162,10 +160,11 @@ impl RecoveredGroup {
             .chain(intact.into_iter().flatten())
     }
 
-    /// Returns the last index up to which a backup may apply the log, provided that it meets no gap. Beyond that index,
-    /// entries that were truncated may be mixed with the entries that replaced them.
+    /// Returns the highest index up to which a backup can trust this replica's entries. Beyond it, truncated entries
+    /// may be mixed with the entries that replaced them. The caller must also stop at the first missing entry.
     ///
-    /// `status` cannot answer this, because it names only one finding, and its range may include intact entries.
+    /// `status` cannot provide this index, because it reports only one kind of damage, and its range may include intact
+    /// entries.
     pub fn salvageable_end(&self) -> Index {
         let last = self.last.index;
         let Some(damage) = &self.damage else {
@@ -190,8 +189,9 @@ impl RecoveredGroup {
         let replaced = possibly_replaced(&above, &damage.unidentified).map(|range| *range.start());
         let losses = merged.losses.iter().filter(|(_, loss)| match loss {
             Loss::HardState | Loss::TwoVotes(_) => false,
-            // If a chunk of the newest checkpoint is missing, a `Loss::Other` at that checkpoint's index is taken to be
-            // that chunk. Ignore it, because the checkpoint's pointer survived and says which entries are valid.
+            // If the newest checkpoint lacks a chunk, assume that a `Loss::Other` at its index is that chunk. Such a
+            // loss does not affect the entries, because the checkpoint's pointer survived and says which entries are
+            // valid.
             Loss::Other(index) => *index != checkpoint || missing_chunks(merged).is_none(),
             Loss::Creation | Loss::Truncation(_) | Loss::Pointer(_) | Loss::Head(_) => true,
         });
@@ -237,8 +237,8 @@ pub(crate) fn evaluate_group(
     let first_contiguous_index = first_contiguous_index(&spans, checkpoint.index, last.index);
     let (floor, first_contiguous_index) =
         floor(&spans, checkpoint, released, first_contiguous_index);
-    // `first_contiguous_index` holds the first readable index from here on. Earlier entries must not be read as part of
-    // the log.
+    // The function `floor` has changed `first_contiguous_index` to the first index to retain. Discard the earlier
+    // entries.
     let mut index = merged.entries.into_index();
     index.release(first_contiguous_index.previous());
     let mut configurations = merged.configurations;
@@ -278,11 +278,13 @@ fn term_runs(spans: &[EntrySpan], floor: Index) -> Vec<TermRun> {
     runs
 }
 
-/// Drops the entries that are at or below the checkpoint, and were written before or in the last batch with an
-/// unidentified loss. The lost records may have replaced them, and the checkpoint makes them unnecessary.
+/// Drops old entries that an unidentified loss makes uncertain, because the lost records may have replaced them. An
+/// entry is dropped if both of these hold:
 ///
-/// Entries after the checkpoint must instead be confirmed by a later head record, or `find_damage` reports the replica
-/// as damaged.
+/// * Its index is at most `checkpoint`, so the replica does not need it.
+/// * Its batch is no later than the last batch with an unidentified loss.
+///
+/// Entries after the checkpoint cannot be dropped. `find_damage` checks those.
 fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentified: &[u64]) {
     if let Some(latest) = unidentified.iter().max() {
         let is_uncertain = |sequence| sequence <= *latest;
@@ -290,11 +292,11 @@ fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentif
     }
 }
 
-/// Drops the entries that an installed checkpoint (one from another member or a backup) has replaced. A `stream_epoch`
-/// above 0 shows that the replica has installed such a checkpoint.
+/// Drops the entries that a checkpoint from another member or a backup has replaced. A `stream_epoch` above 0 shows
+/// that the replica has installed such a checkpoint at some time.
 ///
-/// The pointer of the installed checkpoint may be gone. So this drops the entries up to the newest pointer's floor,
-/// which is never below the installed checkpoint.
+/// That checkpoint's own pointer may no longer be in the log, so its index is unknown. The floor in the newest pointer
+/// is used instead, because it is never below that index.
 fn drop_replaced_entries(merged: &mut MergedGroup) {
     let newest = merged.checkpoint.as_ref().map(|it| it.pointer);
     if let Some(pointer) = newest.filter(|pointer| pointer.stream_epoch > 0) {
@@ -316,19 +318,18 @@ fn first_contiguous_index(spans: &[EntrySpan], checkpoint: Index, last: Index) -
     first_contiguous_index
 }
 
-/// Returns the floor, and the first index that stays readable. `released` is the earlier floor that was saved in the
-/// checkpoint's pointer.
+/// Returns the floor, and the first index whose entry is retained.
 ///
-/// The term at the floor must be known, because another member's log may end exactly there. In this table, `first`
-/// stands for `first_contiguous_index`, and the first matching row applies:
+/// The term at the floor must be known, because another member's log may end exactly there. `released` is the floor
+/// that was saved in the checkpoint's pointer. With `first` short for `first_contiguous_index`, the first matching case
+/// applies:
 ///
-/// ```text
-///   first is                     floor        its term is known from   first readable index
-///   the group's first entry      zero         -                        first
-///   directly after released      released     the pointer              first
-///   at or after the checkpoint   checkpoint   the pointer              checkpoint + 1
-///   anywhere else                first        the entry itself         first
-/// ```
+/// 1. If `first` is 1, the floor is zero.
+/// 2. If `first` directly follows `released`, the floor is `released`.
+/// 3. If `first` is at or after the checkpoint, the floor is the checkpoint.
+/// 4. Otherwise the floor is at `first`, and that entry supplies the term.
+///
+/// Entries are retained from `first` on, except in case 3, where they are retained from just after the checkpoint.
 fn floor(
     spans: &[EntrySpan],
     checkpoint: Position,
@@ -360,8 +361,11 @@ fn floor(
     (at, first_contiguous_index)
 }
 
+/// The affected indexes, and the kind of damage.
 type Finding = (RangeInclusive<Index>, Damage);
 
+/// Returns the first damage that the checks find, or `None` if the replica is intact. The checks are, in order: an
+/// unknown identity, unidentified losses, known losses, missing chunks, and faulty or missing entries.
 fn find_damage(
     merged: &MergedGroup,
     checkpoint: Index,
@@ -403,17 +407,18 @@ fn find_damage(
         .or_else(|| damaged_entries(&above, checkpoint, last))
 }
 
-/// Looks for two successive entries that have different terms, and between whose writes an unidentified loss occurred.
-/// Returns their index range. `above` holds the entries after the checkpoint.
+/// Looks for an entry that an unidentified loss may have truncated and replaced. `above` holds the entries after the
+/// checkpoint.
 ///
-/// The lost records may have truncated and replaced the earlier entry. That is impossible if the terms are equal,
-/// because terms never decrease along a log.
+/// An entry is suspect if the loss occurred between its write and that of the next entry, and the two have different
+/// terms. With equal terms it cannot have been replaced, because terms never decrease along a log. Returns the index
+/// range of the first such pair.
 fn possibly_replaced(above: &[EntrySpan], unidentified: &[u64]) -> Option<RangeInclusive<Index>> {
     let mut pairs = above.iter().zip(above.iter().skip(1));
     let uncertain = pairs.find(|(span, next)| {
         let (before, behind) = (span.sequences.1, next.sequences.0);
-        // `before` is the sequence of the earlier entry's batch, and `behind` that of the later entry's. The earlier
-        // entry may be in the damaged batch itself, whose beginning can survive when the rest is lost.
+        // These are the sequences of the two entries' batches. The first comparison below is `<=` because the earlier
+        // entry may be in the damaged batch itself, whose beginning can survive.
         let straddles = unidentified
             .iter()
             .any(|lost| before <= *lost && *lost < behind);
@@ -422,6 +427,7 @@ fn possibly_replaced(above: &[EntrySpan], unidentified: &[u64]) -> Option<RangeI
     uncertain.map(|(span, next)| span.last..=next.first)
 }
 
+/// Returns the damage that `loss` causes, or `None` if the checkpoint makes the lost data unnecessary.
 fn classify_loss(loss: Loss, checkpoint: Index, last: Index) -> Option<Finding> {
     match loss {
         Loss::HardState => Some((last..=last, Damage::HardState)),
@@ -429,8 +435,7 @@ fn classify_loss(loss: Loss, checkpoint: Index, last: Index) -> Option<Finding> 
         Loss::TwoVotes(_) => Some((last..=last, Damage::TwoVotes)),
         Loss::Truncation(from) => Some((from..=last.max(from), Damage::Truncation)),
         Loss::Other(index) => (index >= checkpoint).then_some((index..=index, Damage::Checkpoint)),
-        // If the replica has a checkpoint at the same index, that checkpoint was written later and replaces the lost
-        // one.
+        // The lost checkpoint is not needed if the replica has one at the same or a higher index.
         Loss::Pointer(index) => (index > checkpoint).then_some((index..=index, Damage::Checkpoint)),
         Loss::Head(position) => {
             (position.index > checkpoint).then_some((position.index..=position.index, Damage::Gap))

@@ -1,11 +1,13 @@
-//! Lists the damaged locations in a log, so that an operator can find them on the disk.
+//! Lists the *flaws* (damaged locations) of a log, so that an operator can find them on the disk.
 //!
-//! Recovery reports which data each *group* has lost. This module reports where the damage is: in which *segment*
-//! (file) and which *batch* (disk write). A batch consists of a header, records, a *directory* that lists the records,
-//! and possibly a *witness* that describes earlier batches.
+//! Recovery reports which data each Raft group has lost. This module instead reports where the damage is: in which
+//! *segment* (file) and which *batch* (disk write). A batch consists of:
 //!
-//! Some flaws are harmless, such as damage to a witness whose batches are intact, or to entries that a checkpoint has
-//! replaced.
+//! * a header and records;
+//! * a *directory*, which lists the records;
+//! * optionally a *witness*, which describes earlier batches.
+//!
+//! Some flaws are harmless. For example, a witness is not needed while the batches that it describes are intact.
 //!
 //! Torn data that was never acknowledged is not listed. Examples are a torn batch at the end of the log, and the torn
 //! first write of a segment.
@@ -27,7 +29,7 @@ pub enum FlawKind {
     SegmentMissing,
     /// Parts of a segment cannot be read, and the rest holds no batches.
     SegmentUnreadable,
-    /// The header of a segment that holds batches is damaged.
+    /// The header of a segment is damaged, and the segment holds or held batches of the log.
     SegmentHeader,
     /// One or more consecutive batches are lost, and no later batch describes their contents.
     BatchGone,
@@ -46,8 +48,8 @@ pub enum FlawKind {
 pub struct Flaw {
     /// The part of the log that is damaged.
     pub kind: FlawKind,
-    /// The sequence number of the damaged batch. For `FlawKind::BatchGone`, that of the last lost batch. `None` if the
-    /// flaw concerns a segment as a whole, or its header.
+    /// The sequence number of the damaged batch. For `FlawKind::BatchGone`, it is the number of the last lost batch.
+    /// `None` for a flaw of a whole segment or of a segment's header.
     pub sequence: Option<u64>,
     /// The segment and the offset of the damage. `None` if the location of a lost batch is unknown.
     pub at: Option<(SegmentName, u32)>,
@@ -77,6 +79,8 @@ pub async fn flaws<D: Disk>(outline: &Outline, window: &mut ReadWindow<'_, D>) -
     flaws
 }
 
+/// Returns the flaw of the segment's file or header, if any. A bad header counts only if the segment is known to have
+/// held batches of the log. Otherwise it may result from a torn first write.
 fn flaw_of_segment(segment: &ScannedSegment, holds_batches: bool) -> Option<Flaw> {
     let kind = match segment.condition {
         SegmentCondition::Missing => FlawKind::SegmentMissing,

@@ -1,7 +1,10 @@
-//! Reads a log for inspection tools. `outline` lists the log's batches (durable writes), `flaws` locates damage, and
-//! `streams` reads and verifies checkpoints.
+//! Reads a log for inspection tools.
 //!
-//! Nothing here writes, and recovery at the start of a node does not use this module.
+//! * `outline` lists the log's batches (durable writes).
+//! * `flaws` locates damage.
+//! * `streams` reads and verifies checkpoints (snapshots).
+//!
+//! Nothing here writes to the disk. A starting node does not use this module.
 
 pub mod flaws;
 pub mod outline;

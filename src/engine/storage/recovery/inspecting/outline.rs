@@ -1,18 +1,17 @@
 //! Lists the batches of a log and their locations, for tools that inspect one batch at a time.
 //!
-//! A *batch* is one write of the log, stored in a file called a *segment*. It consists of a header, records, a
-//! *directory* that lists the records, and possibly a *witness* that describes earlier batches and copies their
-//! directories.
+//! A *batch* is one write of the log, stored in a file called a *segment*. It consists of:
 //!
-//! Deciding which batches belong to the log requires the headers of all batches at once, but no records. So an outline
-//! holds only locations, and the records are read on demand. A log of any size can be shown with a few hundred bytes of
-//! memory per batch, plus one segment.
+//! * a header and records;
+//! * a *directory*, which lists the records;
+//! * optionally a *witness*, which describes earlier batches and contains copies of their directories.
 //!
-//! ```text
-//!   headers of all batches ──chain──> Outline: location of each batch ──window──> records of one batch
-//! ```
+//! The records of a large log may not fit into memory. So an `Outline` holds only the location of each batch, and
+//! `BatchOutline::read` reads the records on demand. This takes a few hundred bytes of memory per batch, plus one
+//! segment.
 //!
-//! Recovery uses the same `chain`, so a starting node treats each batch as its `BatchOutcome` here says.
+//! The outline is built from a `Chain`, the list of the batches that belong to the log. Recovery builds its `Chain`
+//! with the same code, so `BatchOutcome` shows how a starting node would treat each batch.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -36,8 +35,8 @@ pub enum BatchOutcome {
     Kept,
     /// The batch is part of the log, but some part of it is damaged.
     Damaged,
-    /// The batch is part of the log, but its header or its directory is unreadable. A later batch's witness may
-    /// describe it.
+    /// The batch is part of the log, but its header is unreadable. A later batch's witness may describe it. This
+    /// outcome also applies if only the directory is damaged, and a witness has a copy.
     Lost,
     /// The batch lies after the end of the log. It was never acknowledged, so recovery discards it.
     Cut,
@@ -60,7 +59,7 @@ pub struct BatchOutline {
 /// The batches and segments of a log, without its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outline {
-    /// The segments that the log's manifest (its list of segments) names, in that order.
+    /// The segments that the log's manifest (its metadata file) lists, in the manifest's order.
     pub live: Vec<ScannedSegment>,
     /// The batches in the order of the log, followed by those that are cut off.
     pub batches: Vec<BatchOutline>,
@@ -73,7 +72,8 @@ pub struct Outline {
 pub struct BatchContents {
     /// The header, if it is intact.
     pub header: Option<BatchHeader>,
-    /// The records, identified by the batch's own directory (its list of records) or by a later batch's copy of it.
+    /// The records. They are located with the batch's own directory or, if that is damaged, with a later batch's copy
+    /// of it.
     pub records: FoundRecords,
     /// Whether the batch's own directory is intact. If it is not, and there is no copy, `records` holds only the
     /// records before the first damaged record.
@@ -109,7 +109,7 @@ impl Outline {
         Ok(Self::of(&chain, gathered.live))
     }
 
-    /// Creates the outline of a chain.
+    /// Creates the outline from the batches in `chain` and the log's segments.
     pub fn of(chain: &Chain, live: Vec<ScannedSegment>) -> Self {
         let cut = chain.cut.iter().map(|(sequence, extent)| BatchOutline {
             sequence: *sequence,

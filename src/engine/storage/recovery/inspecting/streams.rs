@@ -1,8 +1,10 @@
-//! Reads the chunks of a stored checkpoint (a snapshot), and verifies them against the *pointer* record that completed
-//! the checkpoint.
+//! Reads and verifies a stored checkpoint (a snapshot).
 //!
-//! Each chunk has its own checksum. The pointer has a hash over all chunks, which also detects an intact chunk that is
-//! misplaced. The running log makes the same check in `ChunkReader`.
+//! A checkpoint is a *stream* of bytes, which is stored as records called *chunks*. A final *pointer* record completes
+//! it.
+//!
+//! Each chunk has its own checksum. The pointer has a hash of the whole stream, which also detects intact chunks in the
+//! wrong order. The running log makes the same check in `ChunkReader`.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::device::disk::Disk;

@@ -60,8 +60,8 @@ pub(crate) enum Fact {
     Bad(BadRecords),
 }
 
-/// Whether the gap between two entries of a group in the same batch is free of damaged records. If so, a single read
-/// can fetch both entries, together with the records between them.
+/// Whether there may be damaged records in the *gap* between two entries of a group in the same batch. If there are
+/// none, a single read can fetch both entries, together with the records between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GapCondition {
     /// The batch has no damaged records.
@@ -99,8 +99,8 @@ impl EntryRun {
         }
     }
 
-    /// Returns a run of the single entry `record`. Returns `None` if the record is not an entry, or is a membership
-    /// change, whose payload recovery needs.
+    /// Returns a run of the single entry `record`, or `None` if the record is not an entry. Also returns `None` for a
+    /// membership change, because recovery needs its payload and a run stores none.
     pub(crate) fn of(record: &FoundRecord) -> Option<Self> {
         matches!(record.content, Content::Entry(_) | Content::Keeping(_)).then_some(Self {
             offset: record.offset,
@@ -125,7 +125,10 @@ impl EntryRun {
         follows
     }
 
-    /// Appends this run to `into` as six varints. The first four are zigzag-encoded differences from the run `before`.
+    /// Appends this run to `into` as six varints: offset, group, term, first index, `last - first`, and size.
+    ///
+    /// The first four are zigzag-encoded differences from the run `before`. The offset is relative to the end of that
+    /// run.
     pub(crate) fn encode(&self, before: &Self, into: &mut Vec<u8>) {
         let difference = |now: u64, before: u64| {
             let difference = now.wrapping_sub(before).cast_signed();

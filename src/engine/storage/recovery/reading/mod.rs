@@ -1,17 +1,18 @@
 //! Parses the files of the log for recovery.
 //!
 //! The files are called *segments*. A segment contains *batches*, each of which is one durable write with many records.
-//! The records are reduced to *facts* about Raft groups, for example that some entries exist. The arrows name the
-//! modules:
+//! Four modules process a segment in turn:
 //!
-//! ```text
-//!   segment ──read──> bytes ──scan──> batches ──runs──> records ──summary──> facts (defined in `fact`)
-//! ```
+//! 1. `read` loads the segment into memory.
+//! 2. `scan` finds the batches in it.
+//! 3. `runs` decodes the records of each batch.
+//! 4. `summary` reduces the records to *facts* about Raft groups, for example that some entries exist. `fact` defines
+//!    them.
 //!
 //! `window` reads single batches without loading a whole segment. `relocated` parses records that contain copies of
-//! entries, and `scrub` checks a segment while the log is running.
+//! entries. `scrub` checks a segment while the log is running.
 //!
-//! Invariants: nothing here writes, and nothing here decides which batches belong to the log. `analysis` makes that
+//! Nothing here writes to the disk, or decides which batches belong to the log. The module `analysis` makes that
 //! decision.
 
 pub(crate) mod fact;

@@ -3,8 +3,8 @@
 //! One bad sector should not make the rest of the file unreadable. So if a large read fails, its range is read again in
 //! units of `WRITE_UNIT_BYTES`, and the units that still fail are left as zeros.
 //!
-//! Segment files are reused, and a segment's *generation* counts these uses. A *spare* is a segment that has not been
-//! written in its current generation.
+//! Segment files are reused. A `SegmentName` consists of the file's number and its *generation*, which counts these
+//! uses. A *spare* is a segment that has not been written in its current generation.
 
 use crate::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
 use crate::storage::device::block::Block;
@@ -57,14 +57,14 @@ impl SegmentBytes {
         }
     }
 
-    /// Returns whether the segment's header is readable and shows a spare. The rest of the file may be unreadable. The
-    /// header is enough to decide, because it is written together with the segment's first data.
+    /// Returns whether the segment's header is readable, and identifies the segment as a spare. The rest of the file
+    /// need not be readable: if any data had been written, a new header would have been written with it.
     pub(crate) fn has_readable_spare_header(&self, name: SegmentName) -> bool {
         self.is_header_readable && self.looks_like_spare(name)
     }
 
-    /// Returns whether `bytes` looks like a spare: the header is blank, or is an intact header of an earlier
-    /// generation. An unreadable header looks blank too.
+    /// Returns whether the segment looks like a spare: its header is blank, or is an intact header of an earlier
+    /// generation. Beware that an unreadable header is left as zeros, and so looks blank too.
     pub(crate) fn looks_like_spare(&self, name: SegmentName) -> bool {
         match SegmentHeader::parse(&self.bytes) {
             Ok(header) => header.name.generation < name.generation,

@@ -13,15 +13,17 @@ use margay_types::GroupId;
 pub struct FoundKeptEntry {
     /// The index and checksum that identify the entry.
     pub id: EntryId,
-    /// The offset of the entry from the start of the record that contains it. In a `BatchSummary`, the offset is from
-    /// the start of the batch.
+    /// The offset of the entry from the start of the enclosing `Relocated` record. (`BatchSummary` reuses this type,
+    /// with offsets from the start of a whole write of the log.)
     pub(crate) offset: u32,
     /// The size of the entry in bytes.
     pub(crate) bytes: u32,
 }
 
-/// Returns the intact entries of `group` that `record` contains. `record` is a whole `Relocated` record, and may be
-/// damaged.
+/// Returns the intact entries of `group` in `record`, which holds the bytes of a whole `Relocated` record.
+///
+/// The record may be damaged anywhere. So wherever no intact entry starts, the search advances by `RECORD_ALIGNMENT`
+/// bytes and tries again.
 pub(crate) fn relocated_entries_in(record: &[u8], group: GroupId) -> Box<[FoundKeptEntry]> {
     let kind = RecordKind::Entry(EntryKind::CommandKeeping);
     let (mut found, mut at) = (Vec::new(), 0);

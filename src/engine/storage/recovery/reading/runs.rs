@@ -1,18 +1,15 @@
-//! Reads the records of a batch (one durable write of the log), even if some of them are damaged.
+//! Reads the records of a batch (one durable write of the log), even if some of them are damaged. The code calls an
+//! intact record *good*, and a damaged record *bad*.
 //!
-//! A damaged record's length cannot be trusted, so the next record cannot be found by skipping it. Instead, the reader
-//! uses the batch's *directory*, which divides the records into *runs*. A run is a series of adjacent records, and the
+//! A bad record's length cannot be trusted, so the next record cannot be found by skipping it. Instead, the reader uses
+//! the batch's *directory*, which divides the records into *runs*. A run is a series of adjacent records, and the
 //! directory gives its byte range and its indexes.
 //!
 //! After a bad entry, the reader searches the run for a good entry at every multiple of eight bytes. It accepts a
-//! candidate only if all entries from there on have consecutive indexes, and the last one ends exactly at the end of
-//! the run:
+//! candidate only if good entries with consecutive indexes lead from there exactly to the end of the run.
 //!
-//! ```text
-//!   run   first 5, count 6
-//!         │  5  │  6  │  7  │xxxxxxxxxx│  9  │ 10  │
-//!                           ^ expected 8 ^ accepted, because 9 and 10 end the run; so only 8 is damaged
-//! ```
+//! For example, suppose that a run holds entries 5 to 10, and entry 8 is bad. The search finds entry 9, and accepts it
+//! because 9 and 10 fill the rest of the run. So only entry 8 is reported as bad.
 //!
 //! Without a directory, only the good records before the first bad record can be identified.
 
@@ -52,7 +49,8 @@ impl FoundRecord {
     }
 }
 
-/// The content of a record, as far as recovery uses it. Most records are entries, so large and rare contents are boxed.
+/// The content of a record, as far as recovery uses it. Large and rare contents are boxed, to keep this type small for
+/// the common case of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     /// An entry. Recovery does not need its payload.
@@ -71,16 +69,15 @@ pub enum Content {
     Head(Box<HeadRecord>),
     /// The entries from the record's index on were removed.
     Truncation,
-    /// A chunk of the checkpoint at the record's index.
+    /// A chunk of a checkpoint (a snapshot). The record's index is that of the checkpoint.
     Chunk(ChunkHeader),
     /// The record that completes a checkpoint.
     Pointer(Box<CheckpointPointer>),
-    /// What the replica remembers of its commit progress and of the other members' acknowledgements, still encoded.
+    /// The replica's saved commit progress, and what the other members have acknowledged. The bytes are still encoded.
     Recollections(Vec<u8>),
     /// An operator has accepted the replica's losses, and continues with its remaining data.
     Accepted,
-    /// An operator has forced the group to continue without its quorum. The value is the number of that forced
-    /// recovery.
+    /// An operator has forced the group to continue without its quorum. The value numbers these interventions.
     Recovered(u32),
     /// The replica was removed.
     Removed,
@@ -120,12 +117,14 @@ impl Content {
 }
 
 impl Content {
-    /// Returns whether this record may cancel older records. If such a record were freed first, the older records would
-    /// take effect again at the next recovery.
+    /// Returns whether this record may invalidate older records. Such a record must not be freed before them, or they
+    /// would take effect again at the next recovery.
     ///
     /// For example, truncated entries stay on disk until their file is freed, and only the `Truncation` record says
-    /// that they are invalid. `Other` counts because the record of a restart invalidates leftover writes of the
-    /// previous process run.
+    /// that they are invalid. Two cases are less obvious:
+    ///
+    /// * `Other` includes the record of a restart, which invalidates leftover writes of the previous process run.
+    /// * A `Pointer` with a nonzero `first_origin` completes a received checkpoint, which invalidates older entries.
     pub(crate) fn cancels_older_records(&self) -> bool {
         match self {
             Self::Configuration(_)
@@ -197,6 +196,7 @@ pub(crate) fn read_prefix(batch: &[u8], offset: usize, end: usize) -> Vec<FoundR
     good
 }
 
+/// Adds the good and the bad records of `run` to `into`. `sequence` is the sequence number of the batch.
 fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
     let (Ok(start), Ok(end)) = (usize::try_from(run.offset), usize::try_from(run.end())) else {
         return;
@@ -212,8 +212,8 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
             break;
         };
         if !run.class.is_entries() && record.fields().time != sequence {
-            // In a record that is not an entry, `time` is the sequence number of its batch. So this record is intact,
-            // but is a leftover of an older batch at the same offset.
+            // Records other than entries store their batch's sequence number in `time`. A mismatch means that this is a
+            // leftover of an older batch at the same offset.
             break;
         }
         let Some(good) = found(&record, start + at) else {
@@ -250,7 +250,7 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
         }));
 }
 
-/// Returns a record with the intact copies that remain in a damaged `Relocated` record.
+/// Builds a substitute for a damaged `Relocated` record, which lists the copies of entries that are still intact.
 fn salvage_relocated(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
     FoundRecord {
         fields: RecordFields {
@@ -266,8 +266,8 @@ fn salvage_relocated(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
     }
 }
 
-/// Returns the good records after the bad record at `at`, if they end exactly where the run ends. Their offsets are
-/// relative to the start of the run.
+/// Returns the good entries that follow the bad record at offset `at`, whose index is `expected`. The result is empty
+/// unless they reach exactly to the end of the run. Their offsets are relative to the start of the run.
 fn records_after_damage(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Vec<FoundRecord> {
     let candidates = (at + RECORD_ALIGNMENT..bytes.len()).step_by(RECORD_ALIGNMENT);
     let mut chains = candidates.filter_map(|start| entries_to_run_end(bytes, run, start, expected));
@@ -313,6 +313,7 @@ fn parse_in_run<'a>(bytes: &'a [u8], run: &Run, index: u64) -> Option<RecordView
     fits.then_some(record)
 }
 
+/// Decodes `record`, which is at `offset`. Returns `None` if it has impossible values.
 fn found(record: &RecordView<'_>, offset: usize) -> Option<FoundRecord> {
     FoundRecord::of(record, u32::try_from(offset).ok()?)
 }

@@ -2,9 +2,8 @@
 //! the log's files.
 //!
 //! Damage can be anywhere, so the scan trusts only checksums. It looks for a batch at every multiple of
-//! `WRITE_UNIT_BYTES` that is not inside an intact batch. So it also finds torn batches, batches after a damaged batch,
-//! and leftovers of earlier process runs. The module `chain` later decides which batches belong to the log, for all
-//! segments together. The order in which segments are scanned therefore does not matter.
+//! `WRITE_UNIT_BYTES` that is not inside an intact batch. The result can include torn batches, and leftovers of earlier
+//! process runs. The module `chain` later decides which batches belong to the log.
 //!
 //! A batch has these parts after its header:
 //!
@@ -23,11 +22,11 @@ use crate::storage::recovery::reading::summary::BatchSummary;
 /// A range of bytes in a segment (a file of the log), usually those of one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    /// The segment that contains the batch.
+    /// The segment that contains the range.
     pub segment: SegmentName,
-    /// Offset of the batch's header in the segment.
+    /// The offset of the range in the segment.
     pub offset: u32,
-    /// Bytes of the batch, including padding.
+    /// The length of the range in bytes. For a batch, this includes its padding.
     pub length: u32,
 }
 
@@ -44,8 +43,8 @@ pub(crate) struct FoundBatch {
     pub(crate) is_intact: bool,
     /// Whether the directory is intact. If not, `batch_at` finds only the records before the first damaged record.
     pub(crate) has_directory: bool,
-    /// The records of the batch, in compact form. The functions of this file leave it empty, and return the records
-    /// separately.
+    /// The records of the batch, in compact form. `scan` and `batch_at` leave this field empty, for their caller to
+    /// fill in.
     pub(crate) summary: BatchSummary,
 }
 
@@ -72,6 +71,7 @@ pub(crate) fn scan(
     log_id: u32,
     segment: SegmentName,
 ) -> impl Iterator<Item = (FoundBatch, FoundRecords)> {
+    // Skip the segment's own header.
     let mut at = limits::WRITE_UNIT_BYTES;
     let next = move || {
         let rest = bytes.get(at..);
@@ -130,7 +130,8 @@ pub(crate) fn batch_at(
     Some((batch, records))
 }
 
-/// Reads the records of a damaged batch, using the copy of its directory in a later batch's witness.
+/// Reads the records of a damaged batch, using the copy of its directory in a later batch's witness. Returns `None` if
+/// that copy cannot be parsed.
 pub(crate) fn read_witnessed(batch: &[u8], item: &WitnessItem) -> Option<FoundRecords> {
     let directory = Directory::parse(&item.directory, item.sequence).ok()?;
     Some(read_runs(batch, &directory))

@@ -1,7 +1,7 @@
-//! Verifies a segment (a file of the log) while the log is running, to find damage before the data is needed.
+//! *Scrubs* a segment (a file of the log): reads and verifies it while the log is running.
 //!
-//! A disk can corrupt stored data silently. A running replica still has its state in memory, so damage that is found
-//! early can be repaired by writing that state again. The module `log::damaged_segments` handles the damaged segments.
+//! A disk can corrupt stored data silently. If a scrub finds the damage early, the running replicas still have their
+//! state in memory, and can write it to the log again. The module `log::damaged_segments` handles the damaged segments.
 
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_HEADER_BYTES};
 use crate::storage::device::background_io::BackgroundIo;
@@ -13,18 +13,19 @@ use crate::storage::recovery::reading::scan::{Extent, batch_at};
 use crate::storage::recovery::reading::window::ReadWindow;
 use std::time::Duration;
 
-/// The number of bytes that the check verifies between two pauses.
+/// The minimum number of bytes that a scrub verifies between two pauses.
 const PIECE_BYTES: u32 = 256 << 10;
 
-/// The default length of a pause. It keeps the check to a small share of the disk's bandwidth.
+/// The length of a pause if no disk budget is configured. Pauses keep a scrub to a small share of the disk's bandwidth.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Returns whether the segment's header and all of its batches (durable writes) are intact. A failed read counts as
 /// damage.
 ///
-/// Returns `None` if this process cannot open the segment, for example for lack of permission. Also returns `None` if a
-/// pause between two reads is cancelled, because the shard is stopping.
+/// Returns `None` if the check could not be completed. Either this process cannot open the segment, for example for
+/// lack of permission, or a pause was cancelled during shutdown.
 pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> {
+    // `ReadWindow` takes a manifest, but needs only the log's id and segment size from it.
     let manifest = LogManifest {
         log_id: target.log_id,
         segment_bytes: target.segment_bytes,

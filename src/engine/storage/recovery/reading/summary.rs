@@ -1,15 +1,15 @@
 //! Summarises the records of a batch (one durable write of the log) in a few bytes.
 //!
-//! Recovery must keep all batches in memory until it knows which of them belong to the log, so each batch has to be
-//! small. Nearly all records are entries, of which recovery needs only the locations. So adjacent entries of one group
-//! and term are combined into a *run*. A run takes about ten bytes, because it is stored as varints, most of them
-//! differences from the previous run:
+//! Recovery keeps a summary of every batch in memory until it knows which batches belong to the log, so a summary has
+//! to be small. Nearly all records are Raft entries, and recovery does not need the payload of an ordinary entry. So
+//! adjacent entries of one group and term are combined into a *run*. A run is encoded as six varints, most of which are
+//! differences from the previous run. Together they take about ten bytes:
 //!
 //! ```text
-//!   gap after the previous run · group · term · first index · number of further entries · bytes
+//!   gap after the previous run · group · term · first index · number of further entries · size in bytes
 //! ```
 //!
-//! All other records are rare, and are stored as they were found.
+//! Membership changes and records other than entries are rare, and are not compressed.
 
 use crate::storage::memory::kept_addresses::EntryId;
 use crate::storage::recovery::reading::fact::{EntryRun, Fact, FoundAddress, GapCondition, Origin};
@@ -20,10 +20,10 @@ use margay_types::GroupId;
 /// The records of one batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BatchSummary {
-    /// Runs of entries, encoded.
+    /// The runs of entries, encoded as varints.
     entries: Box<[u8]>,
-    /// The entries that a state machine may keep as part of its state. Their offsets are relative to the start of the
-    /// batch.
+    /// The entries that a state machine may keep as part of its state. They are in the runs too, but are listed here
+    /// with their checksums. Their offsets are relative to the start of the batch.
     keeping: Box<[(GroupId, FoundKeptEntry)]>,
     /// The intact records that are not part of a run, in order.
     rare: Box<[FoundRecord]>,
@@ -65,8 +65,8 @@ impl BatchSummary {
         }
     }
 
-    /// Returns whether the batch may cancel older records, as a truncation does. Any damaged record might have done so,
-    /// and therefore counts.
+    /// Returns whether a record of the batch may cancel older records, as a truncation does. A damaged record counts
+    /// too, because its content is unknown.
     pub(crate) fn has_cancellations(&self) -> bool {
         !self.bad.is_empty()
             || self
@@ -75,8 +75,8 @@ impl BatchSummary {
                 .any(|record| record.content.cancels_older_records())
     }
 
-    /// Converts the summary to facts about groups, in no particular order. `batch` is the location of the batch's
-    /// header.
+    /// Unpacks the summary into one `Fact` for each run or record, together with its group and its position in the log.
+    /// The result is in no particular order. `batch` is the location of the batch's header.
     pub(crate) fn into_facts(
         self,
         batch: FoundAddress,

@@ -1,7 +1,8 @@
-//! Reads batches (the log's durable writes) from their segment files through a buffer of a few mebibytes.
+//! Reads batches (the log's durable writes) from the log's files, which are called segments. The reads go through the
+//! *window*, a buffer that holds a few mebibytes of one segment.
 //!
 //! Callers mostly read batches in log order. So each disk read also fetches the bytes after the requested batch, and
-//! the window moves only when a requested batch lies outside it.
+//! the window moves only when a requested batch is not completely inside it.
 //!
 //! ```text
 //!   segment  ├──────────────┼═══════ window ════════┼──────────────────┤
@@ -49,8 +50,8 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         }
     }
 
-    /// Returns the error if opening a segment has failed because of this process, for example for lack of permission.
-    /// `bytes` returns zeros for such a segment, but its content may be intact, and must not be treated as lost.
+    /// Returns the error if a segment could not be opened because this process lacks permission or resources. Such a
+    /// segment reads as zeros. The caller must not treat it as lost, because the file may be intact.
     pub(crate) fn open_error(&self) -> Option<StorageError> {
         self.open_error.clone()
     }
@@ -59,8 +60,8 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         self.manifest.log_id
     }
 
-    /// Returns the bytes of `extent`, with zeros for unreadable parts. The result is shorter if the extent reaches
-    /// beyond the end of the segment.
+    /// Reads the byte range `extent` of a segment. Unreadable parts are returned as zeros. The result is shorter than
+    /// requested if the range reaches beyond the end of the segment.
     pub async fn bytes(&mut self, extent: &Extent) -> &[u8] {
         let (Ok(offset), Ok(length)) = (
             usize::try_from(extent.offset),
@@ -81,6 +82,8 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         self.bytes.get(from..end).unwrap_or_default()
     }
 
+    /// Refills the window from `offset` in segment `number`. The window gets at least `length` bytes, unless the
+    /// segment ends earlier.
     async fn move_to(&mut self, number: u32, offset: usize, length: usize) {
         if self.file.as_ref().is_none_or(|(open, _)| *open != number) {
             let path = segment_path(self.directory, number);

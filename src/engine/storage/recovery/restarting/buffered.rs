@@ -1,9 +1,9 @@
 //! Rewrites data that recovery may have read only from the page cache, to make sure that it is on disk.
 //!
 //! After a failed fsync, the kernel may keep pages in the cache and mark them as clean, although the disk lacks them.
-//! Recovery would then see data that is not durable. If the node built on that data, a power failure could destroy
-//! later acknowledged writes too. So the same bytes are written again, and synced. With direct I/O, these functions do
-//! nothing.
+//! Recovery would then see data that is not durable. If the node appended to the log after that data, a power failure
+//! could destroy the new, acknowledged writes too. So this module writes the same bytes again, and syncs them. With
+//! direct I/O, it rewrites nothing.
 
 use crate::limits::SEGMENT_HEADER_BYTES;
 use crate::storage::device::block::Block;
@@ -19,12 +19,14 @@ use margay_types::mutant::{self, Mutant};
 use std::io;
 use std::path::Path;
 
+/// Returns whether files are read through the page cache. Tests can switch on the deliberate bug `Mutant::CacheTrusted`
+/// to skip the rewriting.
 fn is_needed(disk: &impl Disk) -> bool {
     disk.access() == FileAccess::Buffered && !mutant::is(Mutant::CacheTrusted)
 }
 
-/// Rewrites the intact copies of a manifest (a small metadata file that is stored twice), one at a time. The caller
-/// must ensure that nothing else is writing them.
+/// Rewrites a manifest, which is a small metadata file that is stored in two copies. The copies are written one at a
+/// time, and a damaged copy is skipped. The caller must ensure that nothing else is writing them.
 pub(crate) async fn rewrite_manifest<D: Disk>(
     disk: &D,
     directory: &Path,
@@ -43,8 +45,10 @@ pub(crate) async fn rewrite_manifest<D: Disk>(
     Ok(())
 }
 
-/// Rewrites the last batches (writes) of the log, in log order. Each batch's header says up to which batch the log was
-/// durable when it was written. Only the intact batches after the highest such point are rewritten.
+/// Rewrites the last batches (writes) of the log, in log order. `chain` lists the batches that recovery has found.
+///
+/// Each batch's header names the last batch that was durable when it was written. Batches that are known in this way to
+/// be durable are skipped, and so are damaged batches.
 pub(super) async fn rewrite_tail<D: Disk>(
     log: &LogFiles<D>,
     chain: &Chain,
@@ -60,9 +64,11 @@ pub(super) async fn rewrite_tail<D: Disk>(
     Ok(())
 }
 
+/// Reads `batch` again, and writes the same bytes back durably. Fails if the batch has changed or become unreadable
+/// since recovery first read it.
 async fn rewrite_batch<D: Disk>(log: &LogFiles<D>, batch: &FoundBatch) -> Result<(), StorageError> {
     let (segment, offset) = (batch.header.segment, batch.header.offset as usize);
-    // The header of a segment was written with its first batch.
+    // The header of a segment (log file) is written together with its first batch, so rewrite both.
     let start = if offset == SEGMENT_HEADER_BYTES {
         0
     } else {

@@ -36,7 +36,10 @@ impl<D: Disk> LogFiles<D> {
         synced.map_err(|error| StorageError::io("sync", &path, error))
     }
 
-    /// Writes `bytes` into a segment, and makes them durable. The length must be a multiple of `WRITE_UNIT_BYTES`.
+    /// Writes `bytes` into segment `number`, and makes them durable. The length must be a multiple of
+    /// `WRITE_UNIT_BYTES`.
+    ///
+    /// Tests can switch on the deliberate bug `Mutant::RestartUnsynced` to skip the sync.
     pub(crate) async fn write(
         &self,
         number: u32,

@@ -1,14 +1,15 @@
-//! Converts a recovered replica to the `GroupContents` with which the running log tracks it.
+//! Converts a `RecoveredGroup` to `GroupContents`. Both describe this node's replica of one Raft group: the first is
+//! the result of recovery, and the second is the state that the running log needs.
 
 use crate::storage::contents::{GroupContents, StoredCheckpoint};
 use crate::storage::recovery::analysis::verdict::{GroupStatus, RecoveredGroup};
 use crate::storage::recovery::reading::fact::FoundAddress;
 use margay_types::Index;
 
-/// Returns the state with which the running log tracks `group`, and moves the locations of the entries out of `group`.
+/// Builds the running log's state for a replica. The locations of the entries are moved out of `group`, not copied.
 ///
-/// Returns `None` for a damaged replica. The log periodically writes a summary of each replica that it tracks, and such
-/// a summary would hide the damage from the next recovery.
+/// Returns `None` for a damaged replica, because the log must not track it. The log periodically writes a summary of
+/// each tracked replica, and that summary would hide the damage from the next recovery.
 pub(crate) fn take_contents(group: &mut RecoveredGroup) -> Option<GroupContents> {
     match group.status {
         GroupStatus::Damaged { .. } => None,
@@ -27,8 +28,8 @@ pub(crate) fn take_contents(group: &mut RecoveredGroup) -> Option<GroupContents>
     }
 }
 
-/// Returns the indexes of the configuration entries (membership changes), starting with the entry that is in force at
-/// the replica's checkpoint (its snapshot).
+/// Returns the indexes of the configuration entries (membership changes). The list starts with the configuration that
+/// applies at the replica's checkpoint (snapshot).
 fn configurations(group: &RecoveredGroup) -> Vec<Index> {
     let at = group
         .checkpoint
@@ -42,8 +43,8 @@ fn configurations(group: &RecoveredGroup) -> Vec<Index> {
     indexes().filter(|index| *index >= in_force).collect()
 }
 
-/// Returns the location of the replica's checkpoint. Without a checkpoint, the record of the replica's creation takes
-/// its place.
+/// Returns the location of the replica's checkpoint. If there is no checkpoint, returns the location of the record that
+/// created the replica.
 fn checkpoint(group: &RecoveredGroup) -> Option<StoredCheckpoint> {
     match (&group.checkpoint, &group.created) {
         (Some(found), _) => Some(StoredCheckpoint {

@@ -1,4 +1,4 @@
-//! The options of recovery, and its errors.
+//! The options and errors of recovery, which reads a log back from disk when a node starts.
 
 use crate::storage::error::StorageError;
 use crate::storage::options::LogOptions;
@@ -26,12 +26,11 @@ pub struct RecoveryOptions {
     pub peers: Peers,
 }
 
-/// The reason why a log could not be recovered. It is safe to retry, because the result of recovery does not depend on
-/// an earlier attempt that was interrupted.
+/// The reason why a log could not be recovered. It is safe to retry: an interrupted attempt does not change the result
+/// of the next one.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// A file operation failed, the manifest (the log's list of files) is unusable, or a file has a format that is too
-    /// new.
+    /// A file operation failed, or the manifest (the log's list of files) is unusable, or a file's format is too new.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// A replica of a single-node cluster is damaged, and there is no other copy. An operator must decide how to
@@ -43,9 +42,13 @@ pub enum RecoveryError {
         /// The damaged groups, each with a description of its loss.
         groups: Vec<(GroupId, GroupStatus)>,
     },
-    /// Recovery has no space for its first write. The write cannot go into the current segment (log file), and no empty
-    /// segment is left. A new one cannot be created, because the disk is full or the log has the maximum number of
-    /// segments. If the disk is full, free some space and start again.
+    /// Recovery has no space for its first write. All of the following hold:
+    ///
+    /// * The write cannot go into the current segment (log file).
+    /// * No spare (empty segment) is left.
+    /// * No spare can be created, because the disk is full or the log has the maximum number of segments.
+    ///
+    /// If the disk is full, free some space and start again.
     #[error("no spare segment left in {}, and no space for a new one", directory.display())]
     NoSpare {
         /// Directory of the log.

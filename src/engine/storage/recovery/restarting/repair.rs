@@ -1,12 +1,11 @@
-//! Repairs a damaged replica with entries from other members, while the log is running.
+//! Repairs a damaged replica with entries from other members of its Raft group, while the log is running.
 //!
-//! The log does not track a damaged replica. The caller fetches the entries of each *hole* (a range of missing
-//! entries), and stores them. When they are durable, the replica is evaluated again, as the next start would evaluate
-//! it. If it is intact, the log *adopts* it, which means that it tracks the replica like any other.
+//! The log keeps no state for a damaged replica. That state is in a `LogDamage` instead. A repair has three steps:
 //!
-//! ```text
-//!   hole ──> another member sends entries ──store_entry──> durable ──finish_repair──> the log adopts the replica
-//! ```
+//! 1. The caller fetches the entries of each *hole* (a range of missing entries) from another member.
+//! 2. It writes them with `store_entry`, and waits until they are durable.
+//! 3. `finish_repair` checks the replica for damage again. If none is left, the log *adopts* the replica: it tracks it
+//!    like any other from then on.
 //!
 //! If a repair is impossible, an operator can accept the losses, or let the group continue without this replica.
 
@@ -25,8 +24,8 @@ use margay_raft::Standing;
 use margay_types::Index;
 
 impl LogDamage {
-    /// Writes a missing entry to the log again. Returns the batch (the write) that must be durable before the entry
-    /// counts as repaired.
+    /// Writes a missing entry to the log again. Returns the sequence number of the batch (disk write) that contains the
+    /// entry. The entry counts as repaired once that batch is durable.
     ///
     /// # Errors
     /// Fails if the log has failed, or is out of space. Call [`Log::make_space_for_repair`] first.
@@ -37,7 +36,7 @@ impl LogDamage {
     ) -> Result<Sequence, StorageError> {
         let rewritten = log.rewrite_entry(record)?;
         let Some(found) = FoundRecord::of(record, rewritten.offset) else {
-            // The entry is from a later version of Margay. It fills no hole, so the replica stays as it is.
+            // The entry cannot be decoded, so it must be from a later version of Margay. Its hole stays open.
             return Ok(Sequence(rewritten.sequence));
         };
         let origin = Origin {
@@ -54,11 +53,11 @@ impl LogDamage {
         Ok(Sequence(rewritten.sequence))
     }
 
-    /// Reads entries of this damaged replica, so that another member can fill its `hole`. The read starts at the hole's
-    /// first entry. It ends at the hole's last entry, at the next entry that is missing here too, or at `bytes_max`.
-    /// Returns `None` if this replica's log is not known to contain `hole.last`.
+    /// Reads entries of this damaged replica for another member, which lacks the entries in `hole`. The read covers
+    /// `hole`, but stops early at an entry that is missing here too, or when it reaches `bytes_max`.
     ///
-    /// The future returns the same errors as [`Log::load`].
+    /// Returns `None` if this replica's log is not known to contain `hole.last`. The future returns the same errors as
+    /// [`Log::load`].
     pub fn load_for_peer<D: Disk>(
         &self,
         log: &Log<D>,
@@ -71,8 +70,8 @@ impl LogDamage {
             .then(|| log.load_items(wanted, &mut items, bytes_max))
     }
 
-    /// Evaluates the replica again, as the next start would. If the replica is now intact, the log adopts it. All
-    /// entries from `store_entry` must be durable before this is called.
+    /// Checks the replica for damage again, in the same way as recovery does at a start. If the replica is now intact,
+    /// the log adopts it. All entries from `store_entry` must be durable before this is called.
     pub fn finish_repair<D: Disk>(self, log: &mut Log<D>) -> RecoveredGroup {
         let mut group = evaluate_group(self.group, self.merged, &self.unidentified);
         if let Some(contents) = take_contents(&mut group) {
@@ -81,9 +80,10 @@ impl LogDamage {
         group
     }
 
-    /// Accepts the replica's losses, on an operator's decision. The replica's log is cut before the first missing
-    /// entry. It may have forgotten votes and acknowledged entries, so it is also excluded from quorums
-    /// (`Standing::Split`). The log then adopts the replica, unless its checkpoint or its identity is lost.
+    /// Accepts the replica's losses, on an operator's decision. The replica's log is truncated at the first missing
+    /// entry. The replica may have forgotten votes and acknowledged entries, so it is also marked `Standing::Split`,
+    /// which excludes it from quorums. The log then adopts the replica, unless the replica's checkpoint (snapshot) or
+    /// identity is lost.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::store_entry`].
@@ -101,8 +101,8 @@ impl LogDamage {
         Ok(group)
     }
 
-    /// Records that the replica must not vote again, even if it is repaired later. Called when an operator lets its
-    /// group continue without it.
+    /// Marks the replica `Standing::Split`, so that it does not vote again even if it is repaired later. Called when an
+    /// operator lets the group continue without this replica.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::store_entry`].

@@ -6,16 +6,16 @@
 //!
 //! The restart has three steps:
 //!
-//! 1. Sync the segments with the last batches, because data that is readable may not be durable yet.
-//! 2. Clean the *spares* (unused segments). Torn headers are wiped, and a spare with leftovers gets a new *generation*
-//!    number, which invalidates its old contents.
-//! 3. Write and sync the restart batch, either after the last batch of the log or in a spare. A spare is created if
-//!    none is left.
+//! 1. Sync the segments that contain the last batches, because data that is readable may not be durable yet.
+//! 2. Clean the *spares* (unused segments). A torn segment header is overwritten with zeros. A spare with leftovers
+//!    gets a new *generation* number, which invalidates its old contents.
+//! 3. Write and sync the restart batch, either after the last batch of the log or in a spare. If a spare is needed and
+//!    none is left, one is created.
 //!
-//! Normally a later batch confirms that a batch is durable, and describes it in a record called a *witness*. The last
-//! batches before a crash have no such confirmation, so the restart batch provides it.
+//! The restart batch also contains a *witness*: a record that describes earlier batches and confirms that they are
+//! durable. Normally a batch gets its witness from a later batch, but the last batches before a crash have none yet.
 //!
-//! After a crash at any point, the next start repeats these steps. Steps 1 and 2 do not change where the log ends.
+//! After a crash at any point, the next start repeats the three steps. Steps 1 and 2 do not change where the log ends.
 
 use crate::limits::{SEGMENT_HEADER_BYTES, SEGMENTS_MAX};
 use crate::storage::batches::open_batch::{BatchPrefix, OpenBatch, SealContext, SealedBatch};
@@ -54,8 +54,8 @@ pub(crate) struct RestartOutcome {
 impl<D: Disk> LogFiles<D> {
     /// Performs the three steps that the module's documentation lists. The restart batch is durable when this returns.
     ///
-    /// `chain` has the batches that belong to the log, and `live` has the segments that the log's manifest (its list of
-    /// segments) names.
+    /// `chain` lists the batches that belong to the log. `live` describes each segment in the *manifest*, the log's
+    /// on-disk list of segments.
     pub(crate) async fn restart(
         &mut self,
         chain: &Chain,
@@ -83,6 +83,8 @@ impl<D: Disk> LogFiles<D> {
         })
     }
 
+    /// Syncs the segments that contain the last `2 * IN_FLIGHT_WINDOW` batches. These include all batches whose writes
+    /// may have been in flight when the previous run ended.
     async fn sync_tail(&self, chain: &Chain) -> Result<(), StorageError> {
         let recent = chain
             .links
@@ -100,7 +102,7 @@ impl<D: Disk> LogFiles<D> {
     }
 
     /// Gives a new generation to each spare that contains leftovers of earlier writes, so that no later recovery
-    /// accepts them. Also wipes an invalid header.
+    /// accepts them. If such a spare has no valid segment header, also overwrites the header with zeros.
     async fn clean_spares(
         &mut self,
         roles: &mut SegmentRoles,
@@ -138,6 +140,7 @@ impl<D: Disk> LogFiles<D> {
         Ok(())
     }
 
+    /// Builds the restart batch, writes it durably, and records its segment in `roles`.
     async fn write_restart(
         &mut self,
         chain: &Chain,
@@ -193,8 +196,8 @@ impl<D: Disk> LogFiles<D> {
         Ok(sealed)
     }
 
-    /// Returns the witness items for the batches that no later batch has confirmed as durable. Each item includes a
-    /// copy of the batch's directory (its list of records), which is read from disk again.
+    /// Returns the content of the restart batch's witness: one item for each batch that no later batch has confirmed as
+    /// durable. An item includes its batch's directory (list of records), which is read from disk again.
     async fn read_witness_items(&self, chain: &Chain) -> Vec<WitnessItem> {
         let kept = || chain.links.iter().filter_map(Link::kept);
         let covered = kept().map(|batch| batch.header.durable_sequence).max();
@@ -208,8 +211,10 @@ impl<D: Disk> LogFiles<D> {
         items
     }
 
-    /// Chooses the location of the restart batch. It follows the last batch if that batch's end is known and the
-    /// segment has enough space. Otherwise it goes at the start of a spare.
+    /// Chooses the segment and offset of the restart batch, and whether a segment header must precede it.
+    ///
+    /// The restart batch follows the log's last batch, provided that the end of that batch is known and its segment has
+    /// enough space. Otherwise the restart batch starts a spare.
     async fn choose_address(
         &mut self,
         chain: &Chain,
@@ -230,11 +235,12 @@ impl<D: Disk> LogFiles<D> {
         Ok((roles.spares.remove(0), offset, BatchPrefix::SegmentHeader))
     }
 
-    /// Clears the manifest's note that `segment` is full, if there is one. The log can continue in such a segment when
-    /// all later batches were cut off.
+    /// Clears the manifest's mark that `segment` is full, if there is one. A marked segment can become the end of the
+    /// log again if recovery has discarded all later batches.
     ///
-    /// The note names the segment's last batch, so it would be wrong once more batches follow. If those batches were
-    /// then lost, the next recovery would assume that they had been in a freed segment, and would miss the loss.
+    /// The mark names the segment's last batch, so it would be wrong once more batches are appended. If those batches
+    /// were then lost, the next recovery would miss the loss. It would assume that they were in a later segment that
+    /// the log has released as no longer needed.
     async fn reopen(&mut self, segment: SegmentName) -> Result<(), StorageError> {
         let mut entries = self.manifest.segments.iter_mut();
         let full = entries.find(|entry| entry.name == segment && entry.full.is_some());
@@ -282,6 +288,7 @@ impl<D: Disk> LogFiles<D> {
     }
 }
 
+/// Returns the highest epoch in the log's batches and in the segments' headers.
 fn greatest_epoch(chain: &Chain, live: &[ScannedSegment]) -> u64 {
     let headers = live.iter().filter_map(|segment| segment.header);
     headers
@@ -289,6 +296,7 @@ fn greatest_epoch(chain: &Chain, live: &[ScannedSegment]) -> u64 {
         .fold(chain.epoch_max, u64::max)
 }
 
+/// Describes `batch` for a witness. `bytes` is the batch as read from disk. Returns `None` if its directory is invalid.
 fn witness_item_of(batch: &FoundBatch, bytes: &[u8]) -> Option<WitnessItem> {
     let header = &batch.header;
     let start = usize::try_from(header.directory_offset).ok()?;

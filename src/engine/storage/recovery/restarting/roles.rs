@@ -1,12 +1,12 @@
 //! Decides how each segment (file) of the log is used after a restart.
 //!
-//! The log is a series of *batches* (durable writes), numbered by their *sequence*. Each segment gets one of three
-//! roles:
+//! The log is a series of *batches* (durable writes). A batch's number is called its *sequence*. The *manifest* is the
+//! log's on-disk list of segments. Each segment gets one of three roles:
 //!
 //! * It is *used* if it contains batches of the log.
 //! * It is a *spare* if it is unused and can safely be written.
-//! * Otherwise it is *held*: it is unreadable, or may have contained lost data. The restart leaves a held segment
-//!   untouched.
+//! * Otherwise it is *held*: it is unreadable, or may have contained data that is now lost. The restart leaves a held
+//!   segment untouched.
 
 use crate::storage::contents;
 use crate::storage::device::disk::Disk;
@@ -25,12 +25,12 @@ pub(crate) struct SegmentRoles {
     pub(crate) used: Vec<(SegmentName, u64, u64, HeaderHash)>,
     /// Segments that can be written to.
     pub(crate) spares: Vec<SegmentName>,
-    /// The unused segments that are unreadable, or may have contained lost data.
+    /// The unused segments that are unreadable, or may have contained data that is now lost.
     pub(crate) held: Vec<SegmentEntry>,
     /// Whether a held segment may have contained batches whose sequences are unknown.
     pub(crate) has_unidentified_loss: bool,
-    /// Set if the last batches of the log are lost, and it is unknown which segment contained them. The value is the
-    /// sequence of the first of them. They are attributed to the segment in which the log continues.
+    /// Set if the log ends with lost batches whose segment is unknown. Holds the sequence of the first such batch.
+    /// These batches are counted as part of the segment in which the log continues.
     lost_from: Option<u64>,
 }
 
@@ -51,12 +51,13 @@ impl SegmentRoles {
         }
     }
 
-    /// Opens the used segments for the running log. The last of them contains the batch that recovery has just written
-    /// to mark the restart.
+    /// Opens the used segments for the running log.
     ///
-    /// `is_held` is not the role of that name: it forbids freeing the used segments, because a damaged replica may need
-    /// them. `cancelling_segments` has the numbers of the segments with records that cancel older records, such as
-    /// truncations.
+    /// `is_held` forbids the log to free these segments for reuse, because a damaged replica may need them.
+    ///
+    /// `cancelling_segments` has the numbers of the segments in which a record, such as a truncation, cancels older
+    /// records. The last used segment counts as such a segment too. It contains the record of this restart, which
+    /// cancels leftover writes of the previous run.
     pub(crate) async fn open_used<D: Disk>(
         &self,
         log: &LogFiles<D>,
@@ -98,8 +99,8 @@ impl SegmentRoles {
 
 /// The range of batches that a segment contained before any damage, including lost batches at its ends.
 ///
-/// The manifest (the log's list of segments) records this range. If it recorded only the surviving batches, the next
-/// recovery would assume that the lost batches were in freed segments.
+/// The manifest must record this whole range. Otherwise the next recovery would miss the loss: it would assume that the
+/// lost batches were in segments that the log has freed as no longer needed.
 struct BatchSpan {
     first: u64,
     last: u64,
@@ -108,8 +109,11 @@ struct BatchSpan {
     has_survivor: bool,
 }
 
-/// Returns the span of each segment with known batches. Lost batches whose segment is unknown are attributed to the
-/// next segment. If such batches end the log, the sequence of the first of them is returned as the second value.
+/// Returns two values:
+///
+/// * The span of each segment with known batches. A lost batch whose segment is unknown is counted as part of the next
+///   segment.
+/// * If the log ends with such lost batches, the sequence of the first of them.
 fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
     let mut spans: BTreeMap<SegmentName, BatchSpan> = BTreeMap::new();
     let mut lost_from = None;
@@ -137,7 +141,7 @@ fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
 }
 
 impl BatchSpan {
-    /// Widens the span to include the range that the manifest records for the segment.
+    /// Widens the span to include `full`, the range that the manifest records for a full segment.
     fn widened(self, full: Option<FullSegment>) -> Self {
         let Some(full) = full else { return self };
         let (last, last_hash) =
@@ -151,8 +155,8 @@ impl BatchSpan {
     }
 }
 
-/// Assigns a role to each segment in `live`: used, spare or held. `chain` lists the batches of the log, including lost
-/// ones.
+/// Assigns a role to each segment in `live`, which describes all segments of the manifest. `chain` lists the batches of
+/// the log, including lost ones.
 pub(crate) fn assign(chain: &Chain, live: &[ScannedSegment]) -> SegmentRoles {
     let (mut spans, lost_from) = spans(chain);
     let is_damaged = chain.links.iter().any(|link| link.kept().is_none());
@@ -171,8 +175,8 @@ pub(crate) fn assign(chain: &Chain, live: &[ScannedSegment]) -> SegmentRoles {
         };
         let span = spans.remove(&entry.name);
         match span.map(|span| span.widened(entry.full)) {
-            // A written segment counts as used even if all its batches count as lost. A batch with a damaged header or
-            // record list may still have intact records that are in use.
+            // A written segment is used even if none of its batches has survived. A batch counts as lost if its header
+            // or its list of records is damaged, but some of its records may still be intact and needed.
             Some(span) if span.has_survivor || segment.condition == SegmentCondition::Written => {
                 roles
                     .used

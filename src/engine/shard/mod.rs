@@ -1,15 +1,15 @@
 //! A shard: all Raft replicas that run on one core. It combines the Raft core, the state machines and the log on disk.
 //!
-//! A shard works in *turns*. In each turn it takes all inputs, sends entries to followers, submits one write to its
-//! log, applies committed entries, and answers clients. The modules are layers:
+//! A shard works in *turns*, the iterations of its event loop. In each turn it takes its inputs, sends entries to
+//! followers, submits one write to its log, applies committed entries, and answers clients. The modules are layers:
 //!
 //! ```text
 //!   layer      job                                                       main types
-//!   turn       dispatches inputs, orders a turn, gathers reports         Shard
+//!   turn       dispatches inputs, runs the steps of a turn, reports      Shard
 //!   control    manages the node and the cluster, using group 0           SystemGroup
 //!   repair     repairs damaged replicas, carries out forced recoveries   Repairs
 //!   replica    runs the replicas                                         Group, ShardContext
-//!   parts      connections, queues and tables that know no replica
+//!   parts      connections, queues and tables, independent of `Group`
 //!   capacity   calculates what fits on the disk and into memory
 //!   stored     interprets the records that a replica has on disk
 //! ```
@@ -18,7 +18,8 @@
 //!
 //! Invariants:
 //!
-//! * A layer uses only the layers below it, and the methods of a type are in the layer of that type.
+//! * A layer uses only the layers below it.
+//! * A type's methods are defined in the same layer as the type.
 //! * No code here blocks.
 //! * The time comes only from `parts::links::clock`.
 

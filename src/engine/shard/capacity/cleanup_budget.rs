@@ -1,25 +1,26 @@
-//! Limits the entries that a leader appends on its own while it refuses commands for lack of disk space or memory.
+//! Limits the entries that a leader appends on its own during a *shortage*, when it refuses commands for lack of disk
+//! space or memory.
 //!
-//! Two kinds of entries can end such a shortage:
+//! Two kinds of entries can end a shortage:
 //!
 //! * A *cleanup* is a command that the state machine supplies to free space.
-//! * A *tick entry* fires the machine's timers. Machines use timers to finish large deletions.
+//! * A *timer entry* (called a tick entry in other modules) fires the machine's timers. Machines use timers to finish
+//!   large deletions.
 //!
 //! These entries take space in the log themselves, and timers could keep firing forever. So cleanups are spaced out,
-//! and tick entries are taken from a budget.
+//! and timer entries are taken from a budget.
 //!
-//! Variables named `tick` have nothing to do with tick entries. They are points in time, in units of 10 ms.
+//! Times are in ticks of 10 ms.
 
 use crate::limits::{CLEANUP_DELAY_TICKS, CLEANUP_TICKS, HOUSEKEEPING_TICKS};
 
-/// The space that a tick entry takes in the log if it is written to disk alone.
+/// The space that a timer entry takes in the log if it is written to disk alone.
 const TICK_BYTES_MAX: u64 = 4096;
 
-/// A leader's budget for tick entries and cleanups during a shortage of disk space or memory.
+/// A leader's budget for timer entries and cleanups during a shortage.
 #[derive(Debug, Default)]
 pub(crate) struct CleanupBudget {
-    /// The number of tick entries that may still be appended for timers. `None` until a deletion or a cleanup grants a
-    /// budget.
+    /// The number of timer entries that may still be appended. `None` until a deletion or a cleanup grants a budget.
     tick_entries_left: Option<u64>,
     /// The times of the first and the last of the consecutive checks that found a shortage.
     shortage_ticks: Option<(u64, u64)>,
@@ -28,24 +29,24 @@ pub(crate) struct CleanupBudget {
 }
 
 impl CleanupBudget {
-    /// Called when a command that needs no space, such as a deletion, is let through despite the shortage. Grants as
-    /// many tick entries as fit into a quarter of a log segment. An earlier grant is not topped up, because clients can
-    /// send any number of deletions.
+    /// Called when a command that needs no space, such as a deletion, is accepted despite the shortage. Grants as many
+    /// timer entries as fit into a quarter of a log segment. An earlier grant is not topped up: clients can send any
+    /// number of deletions, so the budget would be unlimited.
     pub(crate) fn on_deletion(&mut self, segment_bytes: u64) {
         self.tick_entries_left
             .get_or_insert(segment_bytes / 4 / TICK_BYTES_MAX);
     }
 
-    /// Called after a cleanup was appended. Delays the next cleanup, and refills the budget of tick entries. Unlike
-    /// deletions, cleanups may refill it repeatedly, because the machine itself stops supplying them when it is done.
+    /// Called after a cleanup was appended. Delays the next cleanup, and refills the budget of timer entries. A refill
+    /// is safe here, because the machine stops supplying cleanups when it has nothing more to free.
     pub(crate) fn on_cleanup(&mut self, tick: u64, segment_bytes: u64) {
         self.next_cleanup_tick = tick + CLEANUP_TICKS;
         self.tick_entries_left = None;
         self.on_deletion(segment_bytes);
     }
 
-    /// Returns whether a tick entry may be appended for a timer that is due. During a shortage, the entry is taken from
-    /// the budget. If there is space, the entry is allowed and the budget is discarded.
+    /// Returns whether a timer entry may be appended. During a shortage, the entry is taken from the budget. Without a
+    /// shortage (`has_space`), the entry is allowed and the budget is discarded.
     pub(crate) fn take_tick_entry(&mut self, has_space: bool) -> bool {
         let is_allowed = has_space || self.tick_entries_left > Some(0);
         self.tick_entries_left = self
@@ -55,7 +56,8 @@ impl CleanupBudget {
         is_allowed
     }
 
-    /// Called when a periodic check finds a shortage. Returns whether a cleanup is due.
+    /// Called when a periodic check finds a shortage. Returns whether a cleanup is due. Unless `is_urgent` is set, the
+    /// shortage must have lasted for `CLEANUP_DELAY_TICKS`.
     pub(crate) fn on_shortage(&mut self, tick: u64, is_urgent: bool) -> bool {
         let before = self
             .shortage_ticks
@@ -66,8 +68,8 @@ impl CleanupBudget {
         }
         let first = before.map_or(tick, |(first, _)| first);
         self.shortage_ticks = Some((first, tick));
-        // A log is full for a moment whenever it reuses a segment. The delay keeps the machine from discarding data
-        // because of such a moment.
+        // A log can be full for a moment while it recycles a segment. The delay keeps such a brief shortage from making
+        // the machine discard data.
         (is_urgent || tick - first >= CLEANUP_DELAY_TICKS) && tick >= self.next_cleanup_tick
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct LargestStates {
     bytes: u64,
     /// The size of the largest state that the shard is able to drop.
     droppable_bytes: u64,
-    /// Whether the shard is writing a checkpoint, which holds memory that will soon be freed.
+    /// Whether the shard is writing a checkpoint (snapshot). Writing takes extra memory, which will soon be freed.
     is_writing: bool,
 }
 
@@ -49,8 +49,10 @@ impl Candidates {
         self.0.insert(shard, largest).unwrap_or_default() != largest
     }
 
-    /// Returns the shard that must drop its largest droppable state. Returns `None` if that state is too small to help,
-    /// or if a checkpoint is about to free memory and the usage is still below `MEMORY_CRITICAL_PERCENT`.
+    /// Returns the shard that must drop its largest droppable state. Returns `None` in two cases:
+    ///
+    /// * That state is too small to help.
+    /// * A shard is writing a checkpoint, and the usage is low enough to wait for it (below `MEMORY_CRITICAL_PERCENT`).
     pub(crate) fn choose(&self, usage: MemoryUse) -> Option<ShardId> {
         if usage.bytes_below(MEMORY_CRITICAL_PERCENT) > 0 && self.0.values().any(|it| it.is_writing)
         {

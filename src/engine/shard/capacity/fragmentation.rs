@@ -14,14 +14,15 @@ use crate::limits::{
     REPACK_PAUSE_NS_MIN,
 };
 
-/// How long the total size of the holes must be steady before a pass begins. By then a deletion has ended, and the
-/// pages that it emptied have been given back.
+/// How long the total size of the holes must be steady before a pass begins. The wait lets a large deletion finish, and
+/// lets the allocator give back the pages that became empty.
 const STEADY_NS: u64 = 1_500_000_000;
 /// The total size of the holes counts as steady while it varies by at most the memory limit divided by this number.
 const STEADY_DIVISOR: u64 = 25;
 /// The longest pause after a pass that had to skip some states.
 const RETRY_NS_MAX: u64 = 300_000_000_000;
 
+/// Returns the total size of the holes from which repacking is worthwhile.
 const fn threshold_bytes(usage: MemoryUse) -> u64 {
     usage.limit_bytes / 100 * FRAGMENTATION_PERCENT
 }
@@ -71,8 +72,10 @@ impl Fragmentation {
         usage.hole_bytes >= self.floor_bytes + threshold_bytes(usage)
     }
 
-    /// Called when a pass ends. Lengthens the pause before the next pass, so that little work is wasted on holes that
-    /// repacking cannot free. `is_complete` is false if the pass skipped some states.
+    /// Called when a pass ends. Sets the pause before the next pass. The pause grows from pass to pass, so that little
+    /// work is wasted on holes that repacking cannot free.
+    ///
+    /// `is_complete` is false if the pass skipped some states. The pause then grows more slowly, and has a lower cap.
     pub(crate) fn on_pass_ended(&mut self, usage: MemoryUse, is_complete: bool, now_ns: u64) {
         let (factor, pause_ns_max) = match is_complete {
             true => (8, REPACK_PAUSE_NS_MAX),

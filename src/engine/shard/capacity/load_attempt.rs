@@ -1,8 +1,8 @@
 //! Decides whether to try loading the state of a group into memory, when memory is short.
 //!
-//! The memory that a state needs is known only after loading it, because it can be many times the encoded size. A
-//! failed attempt is therefore remembered. It is repeated only when clearly more memory is free in relation to the
-//! state's size, or after a pause that doubles with each attempt.
+//! A loaded state can take many times its encoded size, so only an attempt shows whether it fits. A failed attempt is
+//! remembered. The next attempt needs clearly more free memory per byte of state, or must wait for a pause that doubles
+//! with each attempt.
 
 use crate::limits::{RELOAD_BACKOFF_NS_MAX, RELOAD_BACKOFF_NS_MIN};
 
@@ -12,7 +12,7 @@ pub(crate) struct LoadAttempt {
     state_bytes: u64,
     free_bytes: u64,
     at_ns: u64,
-    /// The time after which a failure of this attempt no longer prevents another attempt.
+    /// If this attempt fails: the time to wait before a retry that has no more free memory.
     pause_ns: u64,
 }
 
@@ -26,8 +26,8 @@ impl LoadAttempt {
         }
     }
 
-    /// Stores this attempt in `before`. If that replaces an earlier attempt, the pause is twice the earlier one, up to
-    /// `RELOAD_BACKOFF_NS_MAX`.
+    /// Stores this attempt in `before`. If `before` held an earlier attempt, the stored attempt gets twice that
+    /// attempt's pause, up to `RELOAD_BACKOFF_NS_MAX`.
     pub(crate) fn replace_previous(self, before: &mut Option<Self>) {
         let pause_ns = before.map_or(self.pause_ns, |it| {
             RELOAD_BACKOFF_NS_MAX.min(2 * it.pause_ns)

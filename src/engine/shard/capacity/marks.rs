@@ -1,18 +1,18 @@
 //! Calculates which memory watermark (*mark*) a node has reached, and how many bytes of commands may be in flight.
 //!
 //! The marks are percentages of the memory limit: low, full and exhausted. They let a node refuse growth before the
-//! kernel kills it. `reserve_bytes` is memory that the node keeps free for the timers of its machines and for its
-//! caches.
+//! kernel kills it. `reserve_bytes` is memory that the node keeps free, so that its caches and the timer handlers of
+//! its state machines can allocate.
 
 use crate::limits::{
     COMMAND_BYTES_MAX, MEMORY_EXHAUSTED_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX,
 };
 
-/// The commands in flight in one group may take `1 / IN_FLIGHT_SHARE` of the free memory. The margin is large because a
-/// state can be several times as large as the commands that build it.
+/// The commands in flight in one group may take `1 / IN_FLIGHT_DIVISOR` of the free memory, within fixed bounds. The
+/// share is small because a state can be several times as large as the commands that build it.
 const IN_FLIGHT_DIVISOR: u64 = 8;
-/// The node leaves a mark only when its usage has fallen `1 / HYSTERESIS_SHARE` of the memory limit below it.
-/// Otherwise, a usage that hovers around a mark would flood the node's text log.
+/// The node returns to a lower mark only when its usage is `1 / HYSTERESIS_DIVISOR` of the memory limit below the
+/// current mark. Otherwise, a usage that hovers around a mark would flood the node's text log with messages.
 const HYSTERESIS_DIVISOR: u64 = 200;
 
 /// Returns the mark for the current usage, given the previous mark `before`.

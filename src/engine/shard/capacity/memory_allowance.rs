@@ -7,13 +7,14 @@
 
 use crate::limits::{MEMORY_FULL_PERCENT, MEMORY_LOW_PERCENT, MemoryUse, SLOWED_BYTES_PER_SECOND};
 
-/// The minimum allowance is `1 / LEAST_SHARE` of the memory limit. It may take the usage past `MEMORY_LOW_PERCENT`,
-/// where `margay health` warns, but is reduced to stay below `MEMORY_FULL_PERCENT`.
+/// An allowance is normally at least the memory limit divided by this number. This minimum may take the usage past
+/// `MEMORY_LOW_PERCENT`, where `margay health` warns. The minimum shrinks if the usage would come close to
+/// `MEMORY_FULL_PERCENT`.
 const MINIMUM_DIVISOR: u64 = 25;
-/// The estimated memory that a command takes beyond its payload, because it copies the parts of the state around its
-/// change.
+/// The estimated memory that a command takes in addition to its payload. To change a frozen state, the command must
+/// copy the surrounding data too.
 const COPIED_BYTES_PER_COMMAND: u64 = 4 << 10;
-/// A slowed group may accept a burst of as many commands as its rate allows in this time.
+/// A slowed group may accept this much time's worth of commands in one burst.
 const BURST_NS: u64 = 100_000_000;
 
 /// The measures that keep a checkpoint within its allowance.
@@ -34,8 +35,8 @@ pub(crate) struct MemoryAllowance {
     before_bytes: u64,
     /// The size of the allowance.
     bytes: u64,
-    /// The state of a slowed group's rate limit. Each accepted command moves this time forward by its cost. Commands
-    /// are refused while the time is more than `BURST_NS` in the future.
+    /// The virtual clock of a slowed group's rate limit. Each accepted command advances it by the time that the command
+    /// takes at `SLOWED_BYTES_PER_SECOND`. Commands are refused while it is more than `BURST_NS` ahead of real time.
     paid_ns: u64,
 }
 
@@ -54,8 +55,9 @@ impl MemoryAllowance {
 
     /// Returns the measures that are needed now that the node uses `used_bytes`.
     ///
-    /// All growth since the checkpoint began is attributed to it. But a state cannot be copied more than once, so a
-    /// group with a small state is not slowed down for memory that other groups must have taken.
+    /// All growth of the node's memory use since the checkpoint began counts against the allowance. However, a group is
+    /// not slowed if its state is at most an eighth of the allowance. A copy of so small a state cannot explain the
+    /// growth, so other groups must have caused it.
     pub(crate) const fn pace(&self, used_bytes: u64, state_bytes: u64) -> CheckpointPace {
         match used_bytes.saturating_sub(self.before_bytes) {
             taken if taken > self.bytes && state_bytes > self.bytes / 8 => CheckpointPace::Slowed,

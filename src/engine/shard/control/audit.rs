@@ -1,14 +1,13 @@
 //! Delivers audit records to group 0 (the metadata group), which stores the cluster's audit log. A record describes one
-//! command of an operator. The *journal*, which writes such commands to the node's text log, creates the records.
+//! command of an operator. Records are created by the *journal*, the module that writes such commands to the node's
+//! text log.
 //!
-//! ```text
-//!   journal of any shard ──> queue on shard 0 ──> leader of group 0 ──> Raft log of group 0
-//!                                └── a record is resent until the local replica of group 0 has applied it
-//! ```
+//! Each shard passes its records to shard 0, which queues them and sends them to the leader of group 0. Shard 0 resends
+//! a record until its own replica of group 0 has applied it.
 //!
-//! A command does not wait until its record is stored, because otherwise no command could repair a cluster that has no
-//! quorum. So a record that is still queued is lost if the process is killed, or if the process stops while group 0 has
-//! no quorum.
+//! A command does not wait until its record is stored. If it did, no command could repair a cluster that has no quorum.
+//! The price is that queued records can be lost: when the process is killed, or when it stops while group 0 has no
+//! quorum.
 
 use crate::limits::{AUDIT_REPEAT_NS, AUDIT_WAITING_MAX};
 use crate::shard::control::SystemGroup;
@@ -29,7 +28,7 @@ pub(crate) struct Audit {
     waiting: VecDeque<AuditRecord>,
     /// The sequence number of the last record that was queued.
     count: u64,
-    /// The number of records that did not fit into `waiting`, and the time of the last one.
+    /// The number of records that did not fit into `waiting`, and the `time_ms` of the last of them.
     dropped: (u64, u64),
     /// The sequence number of the last record that was sent, and the time of sending in nanoseconds.
     sent: (u64, u64),
@@ -43,7 +42,7 @@ fn sanitize(text: &mut String) {
 }
 
 impl Audit {
-    /// Runs `call`, which is a function of the journal, and queues the records that it produces for finished commands.
+    /// Runs `call`, a function of the journal that outputs the records of finished commands, and queues those records.
     pub(crate) fn collect<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -54,8 +53,10 @@ impl Audit {
         records.into_iter().for_each(|it| self.record(context, it));
     }
 
-    /// Queues the record of a finished operator command. Other shards forward the record to shard 0. If the queue is
-    /// full, the record is dropped and counted.
+    /// Queues the record of a finished operator command. A shard other than shard 0 forwards the record to shard 0
+    /// instead. If the queue is full, the record is dropped and counted.
+    ///
+    /// A queued record gets an id that consists of the process's boot id and a sequence number.
     pub(crate) fn record<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -80,7 +81,7 @@ impl Audit {
     }
 
     /// Removes the records that group 0 has stored from the queue, and sends the oldest remaining ones to its leader.
-    /// Called periodically.
+    /// Called periodically. Does nothing while the cluster's version (`Rules`) is too old to have an audit log.
     pub(crate) fn send<S: Environment>(&mut self, system: &mut SystemGroup<'_, S>) {
         if self.waiting.is_empty() || system.context.rules() < Rules::ACCESS {
             return;
@@ -101,8 +102,8 @@ impl Audit {
         if last <= sent && now_ns < sent_ns + AUDIT_REPEAT_NS {
             return;
         }
-        // Fill in the node number only here, because a node has no number yet when it records the command that forms
-        // its cluster.
+        // The node number is filled in this late because a node has none yet when it records the command that forms its
+        // cluster.
         for record in &mut append.records {
             record.node = system.context.node;
         }
@@ -125,6 +126,7 @@ impl Audit {
         waits && context.facts.shard == ShardId::FIRST && context.rules() >= Rules::ACCESS
     }
 
+    /// Queues one record that says how many records were dropped, as soon as the queue has space for it.
     fn record_dropped<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.dropped.0 > 0 && self.waiting.len() < AUDIT_WAITING_MAX {
             let (count, time_ms) = std::mem::take(&mut self.dropped);

@@ -1,13 +1,15 @@
-//! Reads a data directory at startup, and produces the state that each shard starts with: the node's manifest, the
-//! shard's log, and its replicas. The manifest is the file that says who the node is and which logs it has.
+//! Reads a data directory at startup, and produces the state that each shard starts with. That state includes the
+//! shard's log, its replicas, and the node's *manifest*: the file that says who the node is and which logs it has.
 //!
-//! ```text
-//!   prepare, once per process   read the manifest ──> create the logs (first start only) ──> record the boot id
-//!   boot, once per shard        read the node table ──> recover the log ──> read the replicas' checkpoints
-//! ```
+//! Startup has two stages:
 //!
-//! The recovery of a log ends by durably writing a *restart batch*, which marks the restart in the log. The node grants
-//! no vote and acknowledges no entry before that.
+//! 1. `prepare` runs once per process. It reads the manifest, creates the logs if this is the first start, and records
+//!    the *boot id*, which identifies this run of the process.
+//! 2. `boot` runs once per shard. It reads the table of the cluster's nodes, recovers the log, and reads the replicas'
+//!    checkpoints (snapshots).
+//!
+//! The recovery of a log ends by durably writing a marker of the restart to that log. Until then, the shard grants no
+//! vote and acknowledges no entry.
 
 use crate::shard::control::nodes::NodeTableCopy;
 use crate::shard::stored::recovery::{RecoveredReplicas, ReplicaError};
@@ -26,7 +28,7 @@ pub enum BootError {
     /// A disk operation failed, or a manifest is unusable.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The log cannot be recovered by this node alone.
+    /// The recovery of the log failed, and this node cannot repair the log by itself.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
     /// A replica cannot be read.
@@ -115,8 +117,8 @@ pub async fn prepare<D: Disk>(
     Ok(Node { manifest, files })
 }
 
-/// Recovers the log and the replicas of one shard, after `prepare` has opened the data directory. The caller passes the
-/// manifest's files only for shard 0.
+/// Recovers the log and the replicas of one shard, after `prepare` has opened the data directory. `files` must be
+/// `Some` only for shard 0, which writes the manifest.
 ///
 /// # Errors
 /// Returns a [`BootError`] if the disk fails, or if the log or a replica cannot be recovered. No durable data is lost.
@@ -148,9 +150,8 @@ pub async fn boot<D: Disk>(
     })
 }
 
-/// Returns the tag that the log with the number `id` writes into its headers. The number itself would be unique too,
-/// but clients could guess it, and could then store data that looks like a header of the log. So the tag depends on a
-/// secret.
+/// Returns the tag with which log number `id` marks its headers. The tag depends on a secret, so that clients cannot
+/// guess it. Otherwise a client could store data that looks like a header of the log.
 fn log_tag(secret: u64, id: u32) -> u32 {
     let drawn = u32::try_from(secret >> 32).expect("32 bits are left");
     drawn.wrapping_add(id)
@@ -196,8 +197,8 @@ async fn clear<D: Disk>(disk: &D, directory: &Path) -> Result<(), StorageError> 
     Ok(())
 }
 
-/// Fails if the disk has fewer than `needed` free bytes. A new log allocates most of its space later, while it serves,
-/// so without this check a shortage would show only then.
+/// Fails if the disk has fewer than `needed` free bytes. A new log allocates most of its space gradually. Without this
+/// check, a disk that is too small would be noticed only when the node already serves requests.
 async fn require_space<D: Disk>(disk: &D, data: &Path, needed: u64) -> Result<(), StorageError> {
     let failed = |error| StorageError::io("create the logs in", data, error);
     let free = disk.free_bytes(data).await.map_err(failed)?;

@@ -1,10 +1,11 @@
 //! Handles the requests that form a new cluster from *blank* nodes, which belong to no cluster yet. Each request
-//! carries the *genesis*: the cluster's name and its first nodes. The hash of the genesis is the cluster's id. A node
-//! stores its cluster in its *manifest*, the file with its identity.
+//! carries the *genesis*: the cluster's name and its first nodes. The genesis identifies each node by its
+//! *incarnation*, the id of its data directory. The hash of the genesis is the cluster's id. A node stores that id in
+//! its *manifest*, the file that says who the node is.
 //!
-//! If two bootstrap attempts want the same node at the same time, only one may get it. So an attempt first *claims* all
-//! its nodes, which reserves them for a limited time, and forms the cluster only if every node has agreed. The losing
-//! attempt then changes nothing durable on any node.
+//! If two bootstrap attempts want the same node at the same time, only one may get it. So an attempt has two phases.
+//! First it sends each node a `Claim`, which reserves the node for a limited time. Only if every node has agreed does
+//! it send `Bootstrap`, which forms the cluster. An attempt that fails in the first phase has changed nothing durable.
 
 use crate::limits::{OVERLOADED_RETRY_MS, WAITING_BOOTSTRAPS_MAX};
 use crate::shard::control::manifest::Manifest;
@@ -69,8 +70,8 @@ impl Founding {
         Ok(false)
     }
 
-    /// Reserves this node for a bootstrap attempt, or ends that attempt's reservation if `hold_ms` is 0. Nothing is
-    /// written to disk, so the reservation ends when it expires or when the process exits.
+    /// Handles a `Claim`: reserves this node for a bootstrap attempt, or ends that attempt's reservation if `hold_ms`
+    /// is 0. Nothing is written to disk, so the reservation ends when it expires or when the process exits.
     pub(crate) fn claim<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -118,8 +119,8 @@ impl Founding {
         held.filter(|held| held.cluster != cluster && held.until_ns > context.now_ns)
     }
 
-    /// Returns the id and name of the cluster that this node belongs to, is forming, or is reserved for, unless that is
-    /// `cluster`.
+    /// Returns the id and name of a cluster other than `cluster` that already has this node. Such a cluster is named in
+    /// the manifest, is being formed, or holds a reservation.
     pub(super) fn conflicting_cluster<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -189,7 +190,8 @@ impl Founding {
     }
 }
 
-/// Returns the id and name of the cluster that this node belongs to or is forming, unless that is `cluster`.
+/// Returns the id and name of the cluster that this node belongs to or is forming, if that cluster differs from
+/// `cluster`. Ignores reservations.
 fn other_cluster<D: Disk>(
     manifest: &Manifest<D>,
     cluster: ClusterId,

@@ -15,9 +15,10 @@ use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Starts to answer a request for the map. The local replica of group 0 first tries to *confirm* that its state is
-/// current, by catching up with its leader. If that fails, the map is later sent from the local state, and marked as
-/// unconfirmed.
+/// Starts to answer a request for the map. The answer is sent later.
+///
+/// The local replica of group 0 first tries to catch up with its leader, which *confirms* that its state is current. If
+/// that fails, the map is built from the local state anyway, and is marked as unconfirmed.
 pub(crate) fn confirm<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
@@ -29,7 +30,8 @@ pub(crate) fn confirm<S: Environment>(
     Ok(())
 }
 
-/// Sends the same map to all requesters, each with the fields that it asked for.
+/// Completes `map` with further facts from group 0 and from this shard, and sends it to the requesters in `to`. Each
+/// gets the fields that it asked for.
 pub(crate) fn send_maps<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: &[Requester],
@@ -56,8 +58,8 @@ pub(crate) fn send_maps<S: Environment>(
     Ok(())
 }
 
-/// Encodes `map` once with the given `fields`, and sends it to all requesters. A requester gets a refusal instead if
-/// the map is too large, or if its connection has no capacity for it.
+/// Encodes `map` once with the given `fields`, and sends it to the requesters in `to`. A requester gets a refusal
+/// instead if the map is too large, or if its connection cannot buffer the map at present.
 pub(crate) fn send_map<S: Environment>(
     context: &mut ShardContext<S>,
     to: &[Requester],
@@ -96,8 +98,8 @@ pub(crate) fn map<S: Environment>(
         incarnation: u32::try_from(applied.history.recoveries().len()).unwrap_or(u32::MAX),
         members: members.into_iter().collect(),
     };
-    // A node that is gone from the cluster stays a member of its groups until its replicas are replaced. Leave it out,
-    // because clients cannot reach it.
+    // A node that was taken out of the cluster stays a member of its groups until its replicas are replaced. Omit such
+    // a node from the members, because clients cannot reach it.
     let is_listed = |node: &NodeId| {
         let found = directory.nodes.binary_search_by_key(node, |it| it.node);
         found.is_ok()

@@ -1,12 +1,13 @@
 //! Handles operators' requests to create, restore, delete and list keyspaces, and records their backups. A keyspace is
-//! a named set of Raft groups that run the same state machine.
+//! a named set of Raft groups that run the same state machine (*machine* for short).
 //!
-//! The leader of group 0 (the metadata group) checks a request against facts that only a running node has, such as the
-//! machines in its binary and the reachable nodes. It then proposes a command, and the state machine of group 0
+//! The leader of group 0 (the metadata group) checks a request against facts that only a running node has, such as
+//! which machines its binary contains and which nodes are reachable. It then proposes a command. The machine of group 0
 //! (`src/engine/admin/keyspace_creation.rs`) makes the final decision.
 //!
-//! Many checks depend on the *rules*, the cluster version that is in force. Until an upgrade is finalized, only the
-//! commands of the older rules may be proposed.
+//! Many checks depend on the *rules*: the cluster version that is in force. Constants such as `Rules::MEMBERS` name
+//! these versions. Until an upgrade is finalized, the older rules stay in force, and only their commands may be
+//! proposed.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::{self, Changes};
@@ -33,7 +34,8 @@ use margay_wire::refusal::Refusal;
 enum CreationCommand {
     /// The command names the members of each group, which this leader has chosen.
     Placed(KeyspacePlace),
-    /// The command names no members, and group 0's machine takes consecutive nodes. Used before `Rules::MEMBERS`.
+    /// The command names no members, and the machine of group 0 puts each group on consecutive nodes. Used before
+    /// `Rules::MEMBERS`. `KeyspaceFound` ("to found a keyspace") holds the request and the groups' settings.
     Consecutive(KeyspaceFound),
 }
 
@@ -87,8 +89,8 @@ pub(crate) fn create_spread<S: Environment>(
         .send_answer::<KeyspaceCreateSpread>(to, &answer)
 }
 
-/// Proposes the creation of a keyspace whose groups wait for their states from a backup. Answers without proposing if
-/// the name is taken, or if the request is refused or is a dry run.
+/// Proposes the creation of a keyspace whose groups start empty, and wait for their state to be loaded from a backup.
+/// Answers without proposing if the name is taken, if the request is refused, or if it is a dry run.
 pub(crate) fn restore<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -163,8 +165,8 @@ pub(crate) fn delete<S: Environment>(
 }
 
 /// Validates a request for a new keyspace, and returns the command to propose. The inner error rejects the request, for
-/// example if the nodes cannot hold its groups, or if a different keyspace has the same name. The outer error means
-/// that this node cannot answer at present.
+/// example if the nodes cannot hold the groups, or if the name is taken by a keyspace with another number of replicas.
+/// The outer error means that this node cannot answer at present.
 fn plan_creation<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -175,8 +177,9 @@ fn plan_creation<S: Environment>(
         Err(refusal) => return Ok(Err(refusal)),
     };
     system.require_leader()?;
-    // Refuse a machine that keeps log entries as part of its state, because its commands would be rejected before
-    // `Rules::KEEPING`. Refuse `kv` too: a node may still be rolled back to a binary that lacks it.
+    // Before `Rules::KEEPING`, refuse two kinds of machine. A machine that keeps log entries as part of its state would
+    // have its commands rejected. The machine `kv` is missing from older binaries, to which a node may still be rolled
+    // back.
     let version = Settings::decode(&settings).map_or(1, |it| it.machine_version);
     if system.context.rules() < Rules::KEEPING
         && (request.machine == "kv" || system.context.registry.keeps(&request.machine, version))
@@ -188,8 +191,8 @@ fn plan_creation<S: Environment>(
     }
     let known = options_of_keyspace(system, &request.name)?;
     if known.is_none() {
-        // Refuse a machine with types that the encoding cannot represent. The refusal has no field for these flaws, so
-        // the command line asks for them separately.
+        // Refuse a machine with *flaws*: types that cannot be serialised faithfully. The refusal cannot carry the
+        // details, so the command-line tool fetches them in a separate request.
         if system
             .context
             .registry
@@ -223,7 +226,8 @@ fn plan_creation<S: Environment>(
         });
     }
     let log = &system.context.log;
-    // The groups of a keyspace are spread evenly over the shards, so estimate the node's capacity from this shard's.
+    // Estimate how many more groups the node can hold from the free slots of this shard. The groups of a keyspace are
+    // spread evenly over the shards.
     let free_slots =
         (log.groups_max() - log.group_count()) * usize::from(system.context.facts.shard_count);
     let max = u32::try_from(free_slots).unwrap_or(u32::MAX);
@@ -236,7 +240,8 @@ fn plan_creation<S: Environment>(
 }
 
 /// Returns the encoded settings for the groups of a new keyspace: the machine version, and the options with their
-/// defaults filled in. The version defaults to the one that is in force in the cluster for that machine, if any.
+/// defaults filled in. If the request names no version and the cluster has one in force for that machine, that version
+/// is used.
 fn settings_of<S: Environment>(
     context: &ShardContext<S>,
     request: &KeyspaceCreate,
@@ -246,18 +251,18 @@ fn settings_of<S: Environment>(
         .registry
         .versions(&request.machine)
         .map_err(unknown)?;
-    // Before `Rules::TRUST`, an operator may name any version that this binary has, because the releases of that time
-    // allowed it.
+    // From `Rules::TRUST` on, `offered` may exclude versions that the previous release lacks. Under older rules, any
+    // version in this binary is allowed, as it was in the releases that introduced those rules.
     let newest = match context.rules() >= Rules::TRUST {
         true => context.versions.offered(&request.machine, (oldest, newest)),
         false => newest,
     };
     let in_force = context.versions.of(&request.machine);
-    // Other nodes may have an older binary, so prefer the oldest version as the default. A caller that has checked the
-    // nodes names a version that all of them support.
+    // Choose the fallback for when no version is named or in force. Prefer the oldest version, because other nodes may
+    // have an older binary. A client that knows the versions of all nodes can name a newer one.
     let is_safe = context.registry.can_begin_with(&request.machine, oldest);
     let first = if is_safe { oldest } else { newest };
-    // Clients send 1 if no version was named.
+    // Both 0 and 1 mean that no version was named. Clients send 1 in that case.
     let version = match request.machine_version {
         0 | 1 => in_force.unwrap_or(first),
         named => named,
@@ -343,8 +348,8 @@ pub(crate) fn details<S: Environment>(
     }))
 }
 
-/// Returns the options that are stored with the first group of a keyspace, or `None` if the keyspace does not exist.
-/// They are the options of the state machine only if the keyspace was created under `Rules::FIRST`.
+/// Returns the raw `options` bytes that are stored with the first group of a keyspace, or `None` if the keyspace does
+/// not exist. These bytes are the plain options of the machine only if the keyspace was created under `Rules::FIRST`.
 fn options_of_keyspace<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     name: &str,
@@ -370,8 +375,8 @@ impl SystemQuery for KeyspaceListQuery {
     type Output = KeyspaceList;
 }
 
-/// Proposes to record that a backup is complete. The time of the backup is capped at this node's clock, so that a fast
-/// clock on the backup's host cannot delay the alert about an old backup.
+/// Proposes to record that a backup is complete. The time of the backup is capped at this node's current time.
+/// Otherwise a fast clock on the host that took the backup would delay the alert that the last backup is too old.
 pub(crate) fn record_backup<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
@@ -398,8 +403,11 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
         .unwrap_or_default()
 }
 
-/// Proposes to record the *shape* of a machine in group 0, when the machine's first keyspace is created. The shape
-/// describes the machine's serialised types in this binary.
+/// Proposes to record in group 0 the fingerprint of a machine's *shape*, which describes its serialised types in this
+/// binary. Called before a new keyspace is created.
+///
+/// Does nothing before `Rules::TRUST`, if the machine has a version in force, or if this shape is already recorded. The
+/// fingerprint is stored in the table of machine versions, as a name with version 1.
 fn propose_first_shape<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     machine: &str,

@@ -2,9 +2,9 @@
 //!
 //! The manifest is the file that says who the node is: its cluster, its node number, and how to find its peers.
 //!
-//! Groups are created by entries in the log of group 0 (the metadata group), and each node then creates its own
-//! replicas of them. The manifest records the last such entry that the node has carried out, so that no replica is
-//! created twice.
+//! It also keeps replicas from being created twice. An entry in the log of group 0 (the metadata group) creates groups,
+//! and each node then creates its own replicas of them. The manifest records, as `created_up_to`, the last such entry
+//! that this node has carried out.
 //!
 //! Only shard 0 writes the manifest, in a background task, and one write at a time. A caller that finds a write in
 //! progress tries again later. The other shards have a copy in memory.
@@ -24,11 +24,11 @@ pub(crate) struct Manifest<D: Disk> {
     current: NodeManifest,
     /// The manifest's files. `None` on all shards but shard 0, and while a write is in progress.
     files: Option<ManifestFiles<D>>,
-    /// The genesis (initial configuration) of the cluster that this node is forming, until the manifest names that
-    /// cluster.
+    /// The genesis (initial configuration) of the cluster that this node is forming. It is cleared once the manifest
+    /// records the node as a member.
     forming: Option<Genesis>,
-    /// The encoded list of nodes whose data directory was replaced, if the manifest does not have that list yet. Later
-    /// cluster versions track replacements in the node table instead: see `nodes`.
+    /// The encoded list of nodes whose data directory was replaced, while that list waits to be written. Only older
+    /// cluster versions need it; newer ones use the node table (see the module `nodes`).
     unwritten_replacements: Option<Vec<u8>>,
 }
 
@@ -145,9 +145,10 @@ impl<D: Disk> Manifest<D> {
         self.try_write(system, change)
     }
 
-    /// Starts a write which records that the node has created its replicas for all entries of group 0 up to `created`.
-    /// `stamp` identifies the groups that this entry created. If a cluster is being formed, the same write makes the
-    /// node a member. Does nothing unless `can_write` holds.
+    /// Starts a write that sets `created_up_to` to `created`, unless it is already that high. `created` is the index of
+    /// an entry in group 0, and `stamp` identifies the groups which that entry created.
+    ///
+    /// If a cluster is being formed, the same write makes the node a member. Does nothing unless `can_write` holds.
     pub(crate) fn write_creations<S: Environment<Disk = D>>(
         &mut self,
         system: &SystemGroup<'_, S>,
@@ -172,8 +173,8 @@ impl<D: Disk> Manifest<D> {
         });
     }
 
-    /// Starts a write if the manifest lacks the genesis or the latest replaced nodes. The node needs both to find its
-    /// peers when group 0 is unavailable.
+    /// Starts a write if the manifest lacks the genesis, or the latest list of replaced nodes. The node needs both to
+    /// find its peers when group 0 is unavailable. Does nothing if the format on disk is older than `Rules::HEALING`.
     pub(crate) fn persist_peers<S: Environment<Disk = D>>(&mut self, system: &SystemGroup<'_, S>) {
         let lacks_genesis =
             || self.current.genesis.is_empty() && self.encoded_genesis(system).is_some();
@@ -189,7 +190,8 @@ impl<D: Disk> Manifest<D> {
         self.files = Some(files);
     }
 
-    /// Adopts a manifest that is durable, either because this shard has written it or because shard 0 has sent it.
+    /// Adopts a manifest that is already on disk, and copies its cluster and node number into `context`. Shard 0 calls
+    /// this after a write, and the other shards when shard 0 sends them the manifest.
     pub(crate) fn set<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -199,7 +201,7 @@ impl<D: Disk> Manifest<D> {
         self.current = manifest;
     }
 
-    /// Records that shard 0 has made a manifest durable whose `created_up_to` is at least `created`.
+    /// Raises `created_up_to` in the in-memory copy to `created`, after shard 0 has written that value to disk.
     pub(crate) fn on_creations_durable(&mut self, created: Index) {
         self.current.created_up_to = created.max(self.current.created_up_to);
     }
@@ -220,8 +222,8 @@ impl<D: Disk> Manifest<D> {
         genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
     }
 
-    /// Asserts that the shard acts as the node that the manifest names, and that a member of a cluster is not forming
-    /// one.
+    /// Asserts that `context` has the same cluster and node number as the manifest. Also asserts that the node is not
+    /// forming a cluster while it is a member of one.
     pub(crate) fn check_invariants<S: Environment>(&self, context: &ShardContext<S>) {
         let NodeManifest { cluster, node, .. } = self.current;
         assert!(

@@ -1,19 +1,15 @@
 //! The control plane: the work that a node does for itself and for the cluster, as opposed to serving the data of
-//! keyspaces. Most of it runs on shard 0, which has the node's replica of group 0, the metadata group. Of the parts
-//! here, only `access` sees the commands of clients.
+//! keyspaces. Most of it runs on shard 0, which has the node's replica of group 0, the metadata group. The state
+//! machine of that group is in `src/engine/admin`.
 //!
-//! ```text
-//!   operators ─┬─> bootstrap ──────────────> manifest      the file with the node's identity
-//!              ├─> nodes ───────────────┐        ^
-//!              ├─> keyspaces ─> changes ┼─> system_group   queries group 0, and proposes commands to it
-//!              └─> audit ───────────────┤
-//!   clients ─────> cluster_map ─────────┘
-//! ```
+//! Most modules serve operators. Clients meet two of them: `access` checks their requests, and `cluster_map` tells them
+//! where to send those requests.
 //!
-//! | part | state | responsibility |
+//! | module | state | responsibility |
 //! | --- | --- | --- |
+//! | `system_group` | | queries group 0, and proposes commands to it, for the other modules |
 //! | `bootstrap` | `Founding` | reserves a new node for a cluster, and forms that cluster |
-//! | `manifest` | `Manifest` | holds the node's manifest, and writes its changes |
+//! | `manifest` | `Manifest` | holds and writes the manifest, the file with the node's identity |
 //! | `nodes` | `NodeTableCopy`, `Departure` | tracks the cluster's nodes; lets a node join, be replaced or leave |
 //! | `keyspaces` | | checks requests to create, restore and delete keyspaces |
 //! | `changes` | `Changes` | chooses the nodes for each group's replicas, and schedules their moves |
@@ -22,17 +18,15 @@
 //! | `boot` | | reads the data directory at startup, before the shards exist |
 //! | `options` | | changes the options of a group's state machine |
 //! | `recovery` | `PromisedBallot` | does the node's part of a forced recovery after a lost quorum |
-//! | `timeouts` | `Timeouts` | changes the election timeout, and whether leaders use leases |
+//! | `timeouts` | `Timeouts` | applies the settings for the election timeout and for leader leases |
 //! | `twins` | `Twins` | admits only one of two processes that run on copies of a data directory |
 //! | `upgrade` | | raises the cluster version and the versions of state machines |
 //! | `cluster_map` | | builds the map of nodes, keyspaces and leaders for clients |
 //!
-//! The state machine of group 0 is in `admin`.
-//!
 //! Invariants:
-//! * No part depends on the `Shard` type. Each gets its inputs as parameters, most often a [`SystemGroup`], and returns
-//!   a value if the shard must act.
-//! * Once the shards run, only shard 0 writes the node's manifest and its copy of the node table.
+//! * No module here depends on the `Shard` type. Each gets its inputs as parameters, most often a [`SystemGroup`], and
+//!   returns a value if the shard must act.
+//! * Once the shards run, only shard 0 writes the manifest and the node's stored list of the cluster's nodes.
 //! * Commands are proposed to group 0 only on a leader that has applied all entries of earlier terms.
 
 pub(crate) mod access;

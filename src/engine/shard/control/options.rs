@@ -12,14 +12,15 @@ use margay_types::{GroupId, Rules};
 use margay_wire::admin::{GroupOptions, OptionsAnswer, OptionsRequest};
 use margay_wire::refusal::Refusal;
 
-/// Returns the options that are in force, and proposes the requested change if there is one. A change shows in the
-/// answer only once it is applied, so the operator repeats the request.
+/// Returns the options that are in force. If the request has a change that starts from those options, also validates it
+/// and tries to propose it. A dry run (`is_plan`) is only validated. A change shows in the answer only once it is
+/// applied, so the operator repeats the request.
 pub(crate) fn answer<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
     request: OptionsRequest,
 ) -> Result<OptionsAnswer, Refusal> {
-    // Append nothing while another settings entry may be unapplied, because the new entry would undo it.
+    // This is false while an earlier settings entry may be unapplied. A new entry would overwrite that entry's change.
     let may_append = group.may_maintain();
     let mut leader = group.require_serving()?;
     if !leader.has_applied_own_term() {
@@ -33,8 +34,8 @@ pub(crate) fn answer<S: Environment>(
     else {
         return Ok(Ok(in_force));
     };
-    // Also consider the cluster version (`Rules`) that this group has applied. The node normally learns the version
-    // from group 0, the metadata group, but its replica of that group may be damaged.
+    // Changing options needs the cluster version `Rules::TRUST`. The node learns the version from its replica of group
+    // 0 (the metadata group), which may be damaged. So also accept the version that this group has applied.
     if context.rules().max(host.rules()) < Rules::TRUST {
         return Ok(Err(format!(
             "that needs rules {}; see `margay upgrade finalize`",

@@ -1,5 +1,5 @@
-//! Gives the control plane access to this node's replica of group 0 (the metadata group), to query its state and to
-//! propose commands. The state machine of group 0 is in `admin`.
+//! Gives the control plane access to this node's replica of group 0, to query its state and to propose commands. Group
+//! 0, also called the system group, stores the cluster's metadata. Its state machine is in `admin`.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::parts::{Environment, Requester};
@@ -52,7 +52,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
     }
 
     /// Proposes a command to group 0, which this node must lead. If `to` is set, that requester is answered when the
-    /// command is applied.
+    /// command is applied. A housekeeping command (`IS_UPKEEP`) may use the log's reserved space.
     pub(crate) fn propose<C: SystemCommand>(
         &mut self,
         to: Option<Requester>,
@@ -99,7 +99,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         })
     }
 
-    /// Checks that this replica leads group 0, and that the group's rules (its cluster version) are at least `needed`.
+    /// Checks that this replica leads group 0, and that the group's cluster version (`Rules`) is at least `needed`.
     pub(crate) fn require_rules(&mut self, needed: Rules) -> Result<(), Refusal> {
         self.require_leader()?;
         let rules = self.enter()?.0.machine.host.rules();

@@ -1,19 +1,25 @@
 //! Applies the cluster settings for the election timeout and for leader leases to this node. Shard 0 reads the settings
-//! from group 0 (the metadata group), and sends them to the other shards as an *order* (`TimingSettings`).
+//! from group 0 (the metadata group), and sends them to the other shards as `TimingSettings`.
 //!
-//! A follower that has heard its leader *promises* not to vote or campaign for one election timeout, even across a
-//! restart. The leader's lease relies on that promise. If the timeout were simply lowered, a new leader could be
-//! elected while the old one still serves reads from its lease. So a change takes several steps:
+//! A follower that has heard its leader *promises* not to vote or campaign for one election timeout. The leader's lease
+//! relies on that promise. To keep it across a restart, the node stores the timeout in its manifest file, and waits
+//! that long after starting.
 //!
-//! ```text
-//!   raised    replicas wait longer ──> the manifest file stores the timeout ──> replicas promise it
-//!   lowered   replicas promise less ──> the old timeout passes ──> replicas wait less, on all shards
-//!                                                                    └──> the manifest file stores the timeout
-//! ```
+//! If the timeout were simply lowered, a new leader could be elected while the old one still serves reads from its
+//! lease. So a change takes three steps. To raise the timeout:
 //!
-//! After a restart, a node neither votes nor campaigns for the timeout in its manifest, which is at least as long as
-//! any promise that it has made. During a change, heartbeats use the shorter of the old and the new interval, because
-//! nodes learn of the change at different times.
+//! 1. The replicas start to wait for the longer timeout.
+//! 2. The manifest stores it.
+//! 3. The replicas start to promise it.
+//!
+//! To lower the timeout:
+//!
+//! 1. The replicas start to promise the shorter timeout.
+//! 2. After the old timeout has passed, they start to wait for the shorter one.
+//! 3. When all shards have done so, the manifest stores it.
+//!
+//! During a change, heartbeats use the shorter of the old and the new interval, because nodes learn of the change at
+//! different times.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -37,8 +43,8 @@ pub(crate) struct Timeouts {
 }
 
 impl Timeouts {
-    /// Records that `shard` has completed the change with the number `change`, and so no longer uses a longer timeout.
-    /// A report for an earlier change is ignored.
+    /// Records that `shard` has completed the timeout change whose sequence number is `change`. A report for an earlier
+    /// change is ignored.
     pub(crate) fn on_changed(&mut self, timing: &Timing, shard: ShardId, change: u64) {
         if change == timing.order().change {
             self.completed_shards.insert(shard);
@@ -75,7 +81,8 @@ impl Timeouts {
         }
     }
 
-    /// Updates `order` from the settings in group 0, if the local replica has applied entries since the last read.
+    /// Updates `order`, the timing for all shards, from the settings in group 0. Does nothing unless the local replica
+    /// has applied entries since the last read.
     fn read_timing<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -86,8 +93,8 @@ impl Timeouts {
         };
         let (replica, host) = (&group.replica, &group.machine.host);
         let applied = host.applied_index();
-        // After a restart, or if the applied index has gone back, wait until the replica has caught up. It first
-        // replays old settings, with which group 0 might never elect a leader.
+        // After a restart, or if the applied index has gone back, wait until the replica has caught up. While it
+        // replays its log, it shows outdated timeouts. With those, group 0 might never elect a leader.
         let is_new = match self.read_index {
             Some(read_index) if read_index <= applied => read_index < applied,
             Some(_) | None => {
@@ -125,8 +132,9 @@ impl Timeouts {
         manifest: &mut Manifest<S::Disk>,
         order: &mut TimingSettings,
     ) {
-        // Do nothing until the settings have been read. Before `Rules::READERS` they are never read: leases do not rely
-        // on promises then, and the manifest must keep its old format.
+        // Do nothing during a write of the manifest, or until the settings have been read. They are never read below
+        // the cluster version `Rules::READERS`, where leases do not rely on promises and the manifest must keep its old
+        // format.
         let Some(kept) = manifest
             .durable_timeout()
             .filter(|_| self.read_index.is_some())
@@ -155,6 +163,7 @@ pub(crate) fn on_order<S: Environment>(
     set_options(groups, context, options);
 }
 
+/// Gives new Raft options to all replicas of this shard, after bringing their timers up to date under the old options.
 fn set_options<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

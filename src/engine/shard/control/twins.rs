@@ -1,26 +1,32 @@
 //! Decides which process a shard admits as a peer when two processes (*twins*) claim to be the same node.
 //!
 //! Twins arise when a data directory is copied and both copies are started. If both took part, the node could vote
-//! twice in one term. Each process has its own *boot id*, and sends it in its *hello* (the handshake of a connection).
-//! The hello also says how many times the directory was moved to a new address.
+//! twice in one term. Each process has its own *boot id* (`ProcessLife`), and sends it in its *hello* (the handshake of
+//! a connection). The hello also has a *move count*: how many times an operator has moved the directory to a new
+//! address.
 //!
 //! While two processes keep connecting, the network layer *probes* the node's address to see which of them answers
-//! there. The other process is a *known copy* from then on. It loses its connection, and does not get it back while the
-//! real node restarts.
+//! there. The other process is a *known copy* from then on. It is disconnected, and stays refused even while the real
+//! node is down for a restart.
+//!
+//! The first row that matches a hello decides:
 //!
 //! ```text
-//!   hello ─┬─ fewer moves than the node has confirmed ──────────> refused for good
-//!          ├─ a known copy ─────────────────────────────────────> refused until it answers at the node's address
-//!          ├─ new boot id, claims an unknown move or recovery ──> refused until it answers at the node's address
-//!          ├─ new boot id, but the old process is still heard ──> refused; a restarted node gets in soon after
-//!          └─ otherwise ────────────────────────────────────────> admitted
+//!   the hello has                                     the process is
+//!   a lower move count than this node knows           refused for good
+//!   the boot id of a known copy                       refused until it answers at the node's address
+//!   a new boot id, and an unknown move or recovery    refused until it answers at the node's address
+//!   a new boot id, while the old process is heard     refused until the old process is silent or disconnected
+//!   none of these                                     admitted
 //! ```
 //!
-//! Refusing a hello has no effect on any replica, so even copies of all nodes cannot stop the originals.
+//! A *recovery* is an operator's forced recovery of a cluster that has lost its quorum. It *gives up* the lost nodes,
+//! which excludes them from the cluster. Refusing a hello has no effect on any replica, so even copies of
+//! all nodes cannot stop the originals.
 //!
-//! A process may also return after its twin has voted or acknowledged entries in its name. It has not restarted, so no
-//! startup check notices that. Therefore other members tell each process that connects which votes and entries they
-//! remember from its node. A replica that lacks any of them stops voting until its leader readmits it.
+//! A process may be cut off for a while, during which its twin votes or acknowledges entries. A separate check covers
+//! that case. The other members tell each connecting process which votes and entries they remember from its node. A
+//! replica that lacks any of them stops voting until its leader readmits it.
 //!
 //! Limitation: two copies cannot be distinguished unless some node sees both at the same time.
 
@@ -34,11 +40,11 @@ use margay_wire::AnyCode;
 use margay_wire::admin::{HealthReason, NodeRow};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long the health report names a refused process after its last hello, in ticks.
+/// How long a refusal, or a probe answer from a given-up node, counts as recent, in ticks.
 const REPORT_TICKS: u64 = 500;
 
-/// The time that is allowed for a probe, in ticks. A node that a forced recovery has excluded gets the same time to
-/// exit after it was probed.
+/// How long to wait before warning, in ticks. Within this time, a real node should have answered a probe, and a
+/// given-up node that was probed should have exited.
 const PROBE_TICKS: u64 = 150;
 /// The maximum number of known copies that are remembered for each node. If a forgotten copy keeps connecting, it is
 /// detected again.
@@ -61,8 +67,7 @@ pub(crate) struct Twins {
     copies: BTreeMap<NodeId, Vec<ProcessLife>>,
     /// For each probed node, the process that last answered at the node's address.
     answering: BTreeMap<NodeId, ProcessLife>,
-    /// The nodes that a forced recovery has given up (excluded from the cluster), but that still answer probes. Maps
-    /// the address of each to the ticks of its first and last answer.
+    /// The given-up nodes that still answer probes. Maps the address of each to the ticks of its first and last answer.
     given_up: BTreeMap<String, (u64, u64)>,
 }
 
@@ -70,7 +75,7 @@ pub(crate) struct Twins {
 #[derive(Clone, Copy)]
 pub(crate) struct Caller {
     boot_id: ProcessLife,
-    /// The number of moves that the process's data directory has confirmed.
+    /// The move count in the process's hello.
     move_count: u32,
     /// Whether the process claims a move or a forced recovery that this node does not know, and so may be a copy.
     is_suspect: bool,
@@ -90,7 +95,7 @@ impl Caller {
 #[derive(Debug, Default)]
 struct AdmittedProcess {
     boot_id: Option<ProcessLife>,
-    /// The number of confirmed moves that the process stated in its hello.
+    /// The move count in the process's hello.
     move_count: u32,
 }
 
@@ -157,8 +162,8 @@ impl Twins {
             && admitted.boot_id.is_some_and(|it| it != boot_id)
             && !mutant::is(Mutant::TwinAdmitted)
         {
-            // Warn only if the admitted process was still heard a whole timeout after the first refusal. Heartbeats may
-            // arrive after their sender has exited, but not that late.
+            // Warn only if the admitted process was still heard a whole election timeout after the first refusal.
+            // Before that, it may have exited, with its last heartbeats still in flight.
             let are_two = |first_tick| heard_tick > first_tick + timeout_ticks;
             self.refuse(context, node, boot_id, |first_tick| {
                 are_two(first_tick).then(|| twin_warning(node))
@@ -170,7 +175,8 @@ impl Twins {
         Ok(())
     }
 
-    /// Records the refusal of a caller whose node table stems from a forced recovery of a copy of `node`.
+    /// Records that a process was refused because its node table (its list of the cluster's nodes) appears to stem from
+    /// a forced recovery of a copy of `node`.
     pub(crate) fn on_recovered_copy<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -213,8 +219,8 @@ impl Twins {
         }
     }
 
-    /// Returns the nodes in whose name a process was refused recently. A single refusal counts, because a node may try
-    /// to connect to a shard only once.
+    /// Returns the nodes for which a process was refused recently, so that their addresses get probed. One refusal is
+    /// enough, because a node may try to connect to a shard only once.
     pub(crate) fn contested<S: Environment>(&self, context: &ShardContext<S>) -> BTreeSet<NodeId> {
         let processes = self
             .recent_refusals(context)
@@ -225,8 +231,8 @@ impl Twins {
     /// Records that the process `boot_id` has answered a probe at the address of `node`. The node's other admitted or
     /// recently refused processes become known copies.
     ///
-    /// A late answer from before a restart marks the real node as a copy. That corrects itself: the node keeps
-    /// connecting, and answers the next probe.
+    /// If the node has just restarted, a delayed answer from its old process marks the new process as a copy. The
+    /// mistake is temporary: the new process keeps connecting, and answers the next probe.
     pub(crate) fn on_probed<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -249,8 +255,7 @@ impl Twins {
         copies.drain(..copies.len().saturating_sub(COPIES_MAX));
     }
 
-    /// Records that a node which a forced recovery gave up has answered a probe. Normally that node exits right
-    /// afterwards.
+    /// Records that a given-up node has answered a probe. Normally that node exits right afterwards.
     pub(crate) fn on_given_up_answered(&mut self, row: &NodeRow, tick: u64) {
         self.given_up
             .retain(|_, (_, last_tick)| tick < *last_tick + REPORT_TICKS);
@@ -269,8 +274,8 @@ impl Twins {
     /// Returns the connected peers that must be disconnected:
     ///
     /// * known copies;
-    /// * processes whose hello stated fewer moves than their node now has. That includes the moved node itself, which
-    ///   states its new count when it reconnects.
+    /// * processes whose hello had a lower move count than their node has now. This includes the real node just after
+    ///   its move was confirmed. It reconnects with the new count.
     pub(crate) fn displaced<S: Environment>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
         let is_displaced = |peer: &PeerId, admitted: &AdmittedProcess| {
             let is_copy = admitted

@@ -1,9 +1,9 @@
-//! Finalizes upgrades. It raises the *rules* (the cluster version) and the versions of state machines in group 0, the
-//! metadata group, and passes them on to all shards.
+//! Finalizes upgrades, by raising the *rules* (the cluster version) and the versions of the state machines. Group 0,
+//! the metadata group, stores these versions, and this file passes them on to all shards.
 //!
-//! Before a log record of a newer version is written, it also raises the format of the node's manifest file. From then
-//! on, older binaries refuse the data directory. `replica::versions` describes the whole procedure, and upgrades the
-//! other groups.
+//! Before a shard writes a log record of a newer version, the format of the node's manifest file must be raised too.
+//! From then on, older binaries refuse the data directory. `replica::versions` describes the whole procedure, and
+//! upgrades the other groups.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -45,8 +45,8 @@ pub(crate) fn learn<S: Environment>(
     }
 }
 
-/// Starts to write the manifest in a newer format, if a log record cannot be written without that. Other shards forward
-/// the request to shard 0, which notifies them when the write is durable.
+/// Starts to write the manifest in a newer format, if one has been requested. Only shard 0 writes the manifest. Other
+/// shards forward the request to it, and are notified when the write is durable.
 pub(crate) fn raise_format<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     manifest: &mut Manifest<S::Disk>,
@@ -111,9 +111,14 @@ pub(crate) fn answer<S: Environment>(
     context.send_answer::<UpgradeRequest>(to, &answer)
 }
 
-/// Takes one step of an upgrade on the leader of group 0: it raises first the rules, and on a later request the
-/// versions of the machines. Returns the nodes that prevent the upgrade, because they do not support the rules or are
-/// not connected.
+/// Takes one step of an upgrade on the leader of group 0. The first step raises the rules. A repeated request then
+/// raises the versions of the machines.
+///
+/// Returns the nodes that prevent the upgrade, because they do not support the rules or are not connected. Nodes that
+/// the request lists in `without` are ignored.
+///
+/// Fails with `BadRequest` if this binary cannot upgrade a machine to the requested version. In place of a machine's
+/// name, the request may give the fingerprint of its *shape* (its serialised types).
 pub(crate) fn raise<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     raise: &Raise,
@@ -146,7 +151,7 @@ pub(crate) fn raise<S: Environment>(
         return Err(Refusal::BadRequest);
     }
     let (group, context) = system.enter()?;
-    // The version of group 0's own machine equals the number of the rules.
+    // Group 0 has a state machine too. Its version is the same number as the cluster version.
     let version = u32::from(raise.rules.number());
     if let Some(settings) = group.machine.host.raised_settings(raise.rules, version) {
         if context.format.request(raise.rules)

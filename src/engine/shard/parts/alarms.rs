@@ -1,17 +1,14 @@
-//! A timer wheel that tells which groups need attention in each tick (10 ms) of a shard.
+//! A timer wheel that tells which Raft groups need attention in each tick (10 ms) of a shard.
 //!
-//! A shard can have many groups, and few of them are due in any one tick. With the wheel, the cost of a tick depends
-//! only on the number of groups that are due.
+//! A shard can have many groups, and few of them are due in any one tick. The wheel is a queue with one slot for each
+//! coming tick, and each slot lists the groups that are due then. So the cost of a tick depends only on the number of
+//! groups that are due.
 //!
-//! ```text
-//!   slot     next tick   in 2 ticks   in 3 ticks   in 4 ticks      each tick removes the first slot
-//!   groups   7                        1, 9         4
-//! ```
+//! Each group has one alarm, and remembers the tick for which it is set. A group's deadline can change in two ways:
 //!
-//! Each group has one alarm, and remembers the tick for which it is set. If the group moves its alarm to an earlier
-//! tick, the old entry stays in the wheel, and the group ignores it when it fires. An alarm is not moved when its
-//! deadline becomes later: it fires early, and is set again then. That is the usual case, because every heartbeat
-//! postpones an election timeout. Receiving a heartbeat therefore causes no work here.
+//! * If it becomes earlier, the group sets a new alarm. The old entry stays in the wheel, and the group ignores it.
+//! * If it becomes later, the alarm stays, fires early, and is set again then. This is the usual case, because every
+//!   heartbeat postpones an election timeout. Receiving a heartbeat therefore causes no work here.
 
 use margay_types::GroupId;
 use std::collections::VecDeque;

@@ -18,7 +18,7 @@ pub enum ShardError {
     /// The node has just finished leaving its cluster. This is not a failure.
     #[error("this node has left its cluster")]
     Left,
-    /// The node's data directory no longer belongs to the cluster, for the given reason.
+    /// The node had already been excluded from its cluster, or has just learned that it was. The value says why.
     #[error("this node belongs to its cluster no more: {0}")]
     Gone(NodeEnd),
     /// This version of Margay cannot read the `created` record that describes a replica.

@@ -20,16 +20,17 @@ pub struct NodeFacts {
     pub durability: Durability,
     /// How the node writes to its disk.
     pub io: IoSettings,
-    /// Whether the node uses io_uring and direct I/O, the reasons if it does not, and warnings about its file system.
+    /// The I/O method in use: whether it is io_uring with direct I/O, and if not, why. Also has warnings about the file
+    /// system.
     pub driver: IoReport,
     /// The node's settings that affect performance, as names and values.
     pub settings: Vec<(String, String)>,
     /// The node's settings for founding a cluster, and for the proxy that serves the etcd API.
     pub services: Services,
-    /// The Raft options of the node's replicas: their replication windows, and the election timeout that applies unless
-    /// the cluster sets one.
+    /// The Raft options of the node's replicas. The election timeout in them is a default, which a cluster setting
+    /// overrides.
     pub raft: Options,
-    /// The lower bound of the node's election timeout, which also overrides the cluster's setting.
+    /// The minimum election timeout of this node. It applies even if the cluster's setting is lower.
     pub election_timeout_min: Ticks,
     /// Whether the host is known to run without a hypervisor. Leases depend on this, because a hypervisor can stop the
     /// clock.

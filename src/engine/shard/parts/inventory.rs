@@ -2,8 +2,8 @@
 //! refuse requests for them with the right reason.
 //!
 //! The source is the *census*: the list of created and deleted groups that group 0 (the cluster's metadata group)
-//! keeps. After a forced recovery, group 0 may have lost entries, and may give a group id out again. So each group also
-//! has a *stamp*, a number that distinguishes groups with the same id.
+//! keeps. If an operator recovers group 0 by force, it may lose entries, and then assign a group id a second time. So
+//! each group also has a *stamp*, a number that distinguishes groups with the same id.
 
 use crate::storage::Sequence;
 use margay_types::{GroupId, Index, Stamp};
@@ -15,22 +15,26 @@ use std::sync::Arc;
 /// A shard's knowledge of the groups that group 0 has created and deleted.
 #[derive(Debug, Default)]
 pub(crate) struct GroupInventory {
-    /// The latest census. It is `None` while the cluster's version is too old to have stamps. After a restart, it is
-    /// also `None` until the local replica of group 0 has replayed the creations that this node has already carried
-    /// out. Shard 0 discards it when it rolls back the node's manifest after a forced recovery of group 0.
+    /// The latest census. It is `None`:
+    ///
+    /// * while the cluster's version is too old to have stamps;
+    /// * after a restart, until the local replica of group 0 has replayed the entries that this node has already acted
+    ///   on;
+    /// * on shard 0, from a forced recovery of group 0 until the next census.
     census: Option<Arc<Census>>,
-    /// The census covers all group ids up to this one, whatever the index at which they were created. That matters
-    /// after a forced recovery of group 0: a lost entry may have created a group at an index that the census never
-    /// reaches.
+    /// The census counts as up to date for all group ids up to this one. Normally a group's creation index shows
+    /// whether the census is recent enough. That fails if a forced recovery has lost the creating entry, whose index
+    /// may then lie beyond the end of the log.
     last_group: GroupId,
     /// The deleted replicas whose removal is not durable yet, each with the log batch that records the removal.
     removing: BTreeMap<GroupId, Sequence>,
 }
 
 impl GroupInventory {
-    /// Returns the status that the census has for a group with this stamp. `created` is the index of the entry of group
-    /// 0 that created the group. Returns `None` for group 0 itself, if there is no census, and if the census is too old
-    /// to cover the group.
+    /// Returns whether the census lists a group as existing or deleted, or does not know it. `created` is the index of
+    /// the entry of group 0 that created the group.
+    ///
+    /// Returns `None` if there is no census, if the census is too old to cover the group, or if `group` is group 0.
     pub(crate) fn standing_of(
         &self,
         group: GroupId,
@@ -49,8 +53,8 @@ impl GroupInventory {
         self.census = None;
     }
 
-    /// Returns the index of the entry of group 0 that last changed the census. Returns `None` without a census, or if
-    /// the census was stored with a different `last_group`.
+    /// Returns the index of the entry of group 0 that last changed the census, so that the caller can skip reading an
+    /// unchanged one. Returns `None` if a new census is needed anyway: there is none, or `last_group` has changed.
     pub(crate) fn last_change(&self, last_group: GroupId) -> Option<Index> {
         let census = self.census.as_ref()?;
         (last_group == self.last_group).then_some(census.changed)

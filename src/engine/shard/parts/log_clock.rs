@@ -1,12 +1,12 @@
 //! The clock from which a leader takes *log time*, the replicated time that it writes into its entries.
 //!
-//! Sessions and timers expire by log time. If it followed real time, a leader whose process was stopped for a minute
-//! would expire sessions whose clients had no chance to keep them alive. So a leader continues from the last log time
-//! in its log, and each turn (one iteration of the shard's event loop) adds the time since the previous turn, but at
-//! most [`TURN_NS_MAX`].
+//! Sessions and timers expire by log time, which must not simply follow real time. Suppose that the leader's process is
+//! suspended for a minute. Its clients cannot keep their sessions alive meanwhile, and the sessions would expire.
 //!
-//! All groups of a shard see the same turns. The shard therefore sums them once, in [`ObservedTime`], and the clock of
-//! a group is only an offset from that sum.
+//! A new leader therefore starts from the last log time in its log. Each *turn* (one iteration of the shard's event
+//! loop) then adds the time since the previous turn, but at most [`TURN_NS_MAX`]. The sum of these capped steps is the
+//! *observed time*. The shard keeps one sum for all its Raft groups, in [`ObservedTime`]. The clock of a group is an
+//! offset from that sum.
 
 use crate::limits::HEARTBEAT_NS;
 use margay_types::LogTime;
@@ -14,7 +14,7 @@ use margay_types::LogTime;
 /// The most time that one turn can add: two default heartbeat intervals.
 const TURN_NS_MAX: u64 = 2 * HEARTBEAT_NS;
 
-/// The time since the shard started, in nanoseconds, where each gap between two turns counts as at most `TURN_NS_MAX`.
+/// The time since the shard started, in nanoseconds. Each gap between two turns counts as at most `TURN_NS_MAX`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ObservedTime {
     passed_ns: u64,
@@ -51,9 +51,10 @@ impl ObservedTime {
 /// The clock that gives the entries of one group their log time, while this replica leads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogClock {
-    /// The log time at which this clock started.
+    /// The log time at which this clock started: the last log time in the log when this replica was elected.
     inherited: LogTime,
-    /// The observed time at which this clock started, plus the time for which it has been stopped.
+    /// The observed time at which this clock started. When the clock resumes after a stop, this value moves forward by
+    /// the length of the stop.
     since_ns: u64,
     /// The observed time at which the clock was stopped, or `u64::MAX` while it runs.
     stopped_ns: u64,
@@ -69,7 +70,7 @@ impl LogClock {
         }
     }
 
-    /// Stops the clock, or resumes it at the log time at which it was stopped.
+    /// Stops the clock if `is_stopped` is true. Otherwise lets it run on from the log time that it shows.
     pub(crate) fn set_stopped(&mut self, is_stopped: bool, observed: ObservedTime) {
         self.since_ns += observed.passed_ns.saturating_sub(self.stopped_ns);
         self.stopped_ns = if is_stopped {
@@ -94,8 +95,8 @@ impl LogClock {
         self.inherited
     }
 
-    /// Returns the observed time at which the running clock reaches `log_time`. The result is never earlier than the
-    /// start of this clock.
+    /// Returns the observed time at which the clock shows `log_time`, assuming that it is running. A `log_time` before
+    /// `inherited` is treated as `inherited`.
     pub(crate) fn observed_at(self, log_time: LogTime) -> u64 {
         let ahead_ns = log_time.since_ns(self.inherited);
         self.since_ns.saturating_add(ahead_ns)

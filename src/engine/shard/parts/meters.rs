@@ -1,7 +1,10 @@
 //! The counters and latency histograms that a shard keeps for the metrics of its node.
 //!
-//! Counting is cheap. The counters are plain integers that belong to one shard and only grow. Durations are calculated
-//! from clock readings that the shard takes anyway.
+//! Counting is cheap. The counters are plain integers that belong to one shard and only grow. This file reads no clock:
+//! the callers pass in the times.
+//!
+//! A node may have a *disk budget*, which is a configured limit of IOPS or bandwidth. The shard then *holds* log writes
+//! back to stay within the budget.
 
 use crate::limits::WRITE_DELAYED_NS;
 use crate::shard::parts::stage_sampler::StageSampler;
@@ -28,8 +31,8 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// The range of `counts` that `buckets` reports in detail. Its first bucket ends at about 1 µs, and its last at
-    /// about 17 s.
+    /// The first and the last index of `counts` that `buckets` reports with a finite bound. These bounds are about 1 µs
+    /// and about 17 s.
     const REPORTED_RANGE: (usize, usize) = (9, 33);
 
     #[inline]
@@ -39,6 +42,7 @@ impl Latencies {
         self.sum_ns = self.sum_ns.wrapping_add(took_ns);
     }
 
+    /// Adds all durations of `other` to this histogram.
     #[doc(hidden)]
     pub fn add(&mut self, other: &Self) {
         for (own, more) in self.counts.iter_mut().zip(other.counts) {
@@ -75,8 +79,8 @@ impl Latencies {
         buckets
     }
 
-    /// Returns the duration in seconds below which the fraction `share` of all recorded durations lies, interpolated as
-    /// Prometheus does. Returns `None` if the histogram is empty.
+    /// Returns the quantile `share` of the recorded durations, in seconds. For example, 0.5 gives the median.
+    /// Interpolates within a bucket, as Prometheus does. Returns `None` if the histogram is empty.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let (mut left, mut begin) = (share * self.count() as f64, 0.0);
         for (end, count) in self.buckets() {
@@ -100,9 +104,10 @@ pub struct Counts {
     pub commands: Latencies,
     /// The times that state machines took to apply entries.
     pub applies: Latencies,
-    /// The latencies of durable log writes. If writes overlap, only the first is timed.
+    /// The latencies of durable log writes. A write that begins while another is being timed is not recorded.
     pub writes: Latencies,
-    /// The times for which log writes were held back before they began. Only recorded if the node paces its writes.
+    /// How long log writes were held back before they began. Only recorded if the node has a disk budget or a minimum
+    /// interval between writes.
     pub holds: Latencies,
     pub queries: u64,
     pub elections_won: u64,
@@ -129,15 +134,13 @@ impl Counts {
 pub(crate) struct Meters {
     stages: StageSampler,
     counts: Counts,
-    /// The total duration of long write delays since the last call of `take_delays_ns`, by cause:
-    ///
-    /// * first, the disk budget (the configured limits of IOPS and bandwidth);
-    /// * second, the device.
+    /// The time lost to slow log writes since the last call of `take_delays_ns`, as
+    /// `(caused by the disk budget, caused by the device)`. Only holds and writes of at least `WRITE_DELAYED_NS` count.
     delays_ns: (u64, u64),
-    /// How long the last write is expected to take on a device that is exactly as fast as the disk budget.
+    /// How long the latest write should take, if the device is exactly as fast as the disk budget allows.
     expected_ns: u64,
     newest_submitted: Sequence,
-    /// The write that is being timed, and when it began.
+    /// The sequence number of the log batch whose write is being timed, and the time at which that write began.
     timed: Option<(Sequence, u64)>,
 }
 
@@ -173,11 +176,13 @@ impl Meters {
         &mut self.stages
     }
 
+    /// Returns `delays_ns`, and resets it to zero.
     pub(crate) fn take_delays_ns(&mut self) -> (u64, u64) {
         std::mem::take(&mut self.delays_ns)
     }
 
     /// Records that a log write was held back for `held_ns`, of which the disk budget caused `by_budget_ns`.
+    /// `expected_ns` is how long the write itself should take at the speed of the budget.
     pub(crate) fn on_write_held(
         &mut self,
         (held_ns, by_budget_ns): (u64, u64),
@@ -192,8 +197,8 @@ impl Meters {
         }
     }
 
-    /// Called while a log write is in flight, with the newest submitted batch. Starts timing that batch if it is new,
-    /// and no other write is being timed.
+    /// Called while a log write is in flight. `newest` is the last batch of log records that was submitted to the disk.
+    /// Starts timing that batch, unless it was reported before or another write is being timed.
     #[inline]
     pub(crate) fn on_write_submitted(&mut self, newest: Sequence, now_ns: u64) {
         if newest > self.newest_submitted {
@@ -203,6 +208,8 @@ impl Meters {
         }
     }
 
+    /// Called when the batches up to `durable` are on disk. If the timed write is among them, records its latency. If
+    /// that write was slow, up to `expected_ns` is attributed to the disk budget, and the rest to the device.
     #[inline]
     pub(crate) fn on_write_completed(&mut self, durable: Sequence, now_ns: u64) {
         self.stages.on_durable(durable, now_ns);

@@ -1,20 +1,26 @@
-//! The building blocks of a shard: connections, queues and tables, which the layers above use to run replicas.
+//! The building blocks of a shard: connections, queues and tables. The higher layers (`replica`, `repair`, `control`
+//! and `turn`) use them to run the shard's Raft groups.
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | `links` | the connections to clients, other nodes and other shards of this node; the clock |
-//! | `requests` | the senders of requests, and the requests that wait for an entry |
-//! | `alarms` | the timer wheel that tells which groups are due |
-//! | `log_clock`, `timing` | a leader's clock for the time in its entries; the election timeout |
-//! | `facts`, `node_states` | the identity and settings of this node; the nodes of the cluster |
-//! | `inventory`, `versions` | the groups that exist or were deleted; the versions that groups should have |
-//! | `steps` | the queued messages and polls of membership changes |
-//! | `write_pacer` | the decision when the log may write |
-//! | `meters`, `stage_sampler` | metrics; the time that commands spend in each stage |
-//! | `notice`, `reason` | lines for the node's text log; reasons for `margay health` |
+//! | `links` | the clock, and the connections to clients, to other nodes and to other shards |
+//! | `requests` | the senders of requests, and the requests that wait for a log entry |
+//! | `alarms` | the timer wheel that tells which groups have a timer due |
+//! | `log_clock` | the clock from which a leader takes the time for its entries |
+//! | `timing` | the election timeout |
+//! | `facts` | the identity and settings of this node |
+//! | `node_states` | the nodes of the cluster |
+//! | `inventory` | the groups that exist or were deleted |
+//! | `versions` | the versions that groups should be upgraded to |
+//! | `steps` | the deferred work of membership changes |
+//! | `write_pacer` | the rate limit for log writes |
+//! | `meters` | the counters and histograms for metrics |
+//! | `stage_sampler` | the time that commands spend in each stage |
+//! | `notice` | the lines for the node's text log |
+//! | `reason` | the descriptions of problems that `margay health` shows |
 //! | `error` | the conditions that stop a shard |
 //!
-//! Invariant: each module keeps only its own state. None of them uses `Group` or any other type of the layers above.
+//! Invariant: each module keeps only its own state. None of them uses a type of the higher layers.
 
 pub(crate) mod alarms;
 pub(crate) mod error;

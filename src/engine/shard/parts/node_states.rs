@@ -1,7 +1,10 @@
-//! Each shard's copy of the cluster's table of nodes, which shard 0 sends to the other shards.
+//! Each shard's copy of the cluster's table of nodes, which shard 0 sends to the other shards. A row of the table
+//! describes one node.
 //!
-//! A row of the table describes one node, and names its data directory by an *incarnation*. A node is *gone* once its
-//! data directory no longer belongs to the cluster. A *move* gives a node a new address.
+//! * An *incarnation* is the id of a node's data directory.
+//! * A node is *gone* once its data directory no longer belongs to the cluster.
+//! * A *move* gives a node a new network address.
+//! * In a *forced recovery*, an operator lets the cluster continue although it has lost its quorum.
 
 use margay_types::{Incarnation, NodeId, Revision};
 use margay_wire::admin::{MoveCounts, NodeRow, NodeState};
@@ -13,12 +16,12 @@ pub(crate) struct NodeStates {
     pub(crate) revision: Revision,
     /// The rows of the nodes that are not gone, sorted by node number.
     pub(crate) rows: Vec<NodeRow>,
-    /// The rows of gone nodes that may have missed a forced recovery, and so could still form a quorum among
-    /// themselves. A row is left out if a current member has its address.
+    /// The rows of the gone nodes that may have missed a forced recovery. These nodes could still form a quorum among
+    /// themselves. A row is left out if a current node has taken over its address.
     pub(crate) given_up: Vec<NodeRow>,
     /// How many times each data directory is known to have moved.
     pub(crate) moves: MoveCounts,
-    /// The number of its own moves that this node states when it opens a connection.
+    /// The move count that this node announces for itself when it opens a connection.
     pub(crate) own_moves: u32,
 }
 
@@ -39,23 +42,25 @@ impl NodeStates {
             .map_or(0, |row| self.moves.of(row.incarnation))
     }
 
+    /// Returns the number of forced recoveries that the table has been through.
     pub(crate) fn recovery_count(&self) -> u32 {
         u32::try_from(self.revision.history.recoveries().len()).unwrap_or(u32::MAX)
     }
 
-    /// Returns the row in `given_up` that has this data directory.
+    /// Returns the row in `given_up` that has this incarnation.
     pub(crate) fn given_up_row(&self, incarnation: Incarnation) -> Option<&NodeRow> {
         self.given_up
             .iter()
             .find(|row| row.incarnation == incarnation)
     }
 
-    /// Returns the row of the node that has this data directory, unless the node is gone.
+    /// Returns the row of the node that has this incarnation, unless the node is gone.
     pub(crate) fn row_of(&self, incarnation: Incarnation) -> Option<&NodeRow> {
         self.rows.iter().find(|row| row.incarnation == incarnation)
     }
 
-    /// Returns whether a node is draining or leaving, so that it should lead only groups that no other node can lead.
+    /// Returns whether a node is draining or leaving. Such a node should lead only the Raft groups that no other node
+    /// can lead.
     pub(crate) fn is_shedding(&self, node: NodeId) -> bool {
         matches!(
             self.state_of(node),
@@ -67,8 +72,8 @@ impl NodeStates {
         &self.revision
     }
 
-    /// Asserts that the rows are sorted by node number, as the binary search requires. Also asserts that no gone node
-    /// has a row, because a row admits a node as a peer.
+    /// Asserts that `rows` is sorted by node number, as the binary search requires. Also asserts that `rows` has no
+    /// gone node, because the nodes in it are accepted as peers.
     pub(crate) fn check_invariants(&self) {
         let rows = &self.rows;
         assert!(

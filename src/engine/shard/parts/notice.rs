@@ -1,13 +1,14 @@
 //! The messages that a shard has for operators.
 //!
-//! A notice becomes a line in the node's text log when an event happens. For some lasting problems, `margay health`
+//! A notice describes an event, and becomes a line in the node's text log. For some lasting problems, `margay health`
 //! shows the same text. This file has the texts of many notices, and the queue in which they wait for the text log.
 //!
 //! Terms in the texts:
 //!
-//! * A *machine* is a group's state machine.
+//! * A *machine* is the state machine of a Raft group.
 //! * *Group 0* is the group that stores the cluster's metadata.
 //! * *Kept entries* are log entries that a machine keeps as part of its state.
+//! * A *stamp* is a number that tells apart two different groups that have the same id.
 
 use crate::codes::Code;
 use crate::shard::stored::recovery::DamagedGroup;
@@ -18,12 +19,12 @@ use margay_types::{GroupId, Index, NodeId, OperationId, Stamp};
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeSet;
 
-/// The maximum number of notices that wait for the text log. Further notices are dropped, because the queue may have no
-/// reader.
+/// The maximum number of notices that wait for the text log. Further notices are dropped. This bounds the queue if it
+/// is never read.
 const NOTICES_MAX: usize = 1_024;
 
-/// How long `margay health` shows a transient problem, which is one that has no defined end. At most one line about
-/// transient problems is logged in that time.
+/// How long `margay health` shows a transient problem, such as a query that panicked. The shard logs at most one
+/// transient problem in that time.
 const TRANSIENT_NS: u64 = 10_000_000_000;
 
 /// A message for operators about an event on a shard.
@@ -81,7 +82,7 @@ impl Notice {
         }
     }
 
-    /// Reports that a replica rebuilds its state, because the node's memory is fragmented.
+    /// Reports that a replica rebuilds (*repacks*) its state in memory, because the node's memory is fragmented.
     pub(crate) fn of_repacking(group: GroupId) -> Self {
         Self {
             code: Code::MemberBehind,
@@ -158,8 +159,7 @@ impl Notice {
         Self { code, group, text }
     }
 
-    /// Reports that another node has a different group with the same id. A *stamp* is a number that distinguishes such
-    /// groups.
+    /// Reports that `node` has a different group with the same id. `own` is the stamp of the local group.
     pub(crate) fn of_other_group(
         group: GroupId,
         own: Stamp,
@@ -176,8 +176,7 @@ impl Notice {
         }
     }
 
-    /// Reports that a replica is set aside (kept on disk, but inactive), because group 0 knows no group with its id and
-    /// stamp.
+    /// Reports that a replica is kept on disk but not run, because group 0 knows no group with its id and stamp.
     pub(crate) fn of_set_aside(group: GroupId) -> Self {
         Self {
             code: Code::UnknownReplica,
@@ -186,8 +185,8 @@ impl Notice {
         }
     }
 
-    /// Reports that this node once carried out an entry of group 0 that created groups, and that group 0 now has a
-    /// different entry at that index.
+    /// Reports that the history of group 0 has changed. This node once created groups because of an entry of group 0,
+    /// but that index now holds a different entry.
     pub(crate) fn of_other_history(text: String) -> Self {
         Self {
             code: Code::OtherHistory,
@@ -196,8 +195,8 @@ impl Notice {
         }
     }
 
-    /// Reports that this replica cannot use a state that it needs. `state` is a phrase that says where the state came
-    /// from.
+    /// Reports that this replica cannot use a snapshot of its machine's state. `state` describes the snapshot, and says
+    /// where it came from.
     pub(crate) fn of_unusable_state(group: GroupId, state: &str, reason: &str) -> Self {
         Self {
             code: Code::MemberBehind,
@@ -206,13 +205,12 @@ impl Notice {
         }
     }
 
-    /// Reports why a replica no longer counts towards quorums. Returns `None` if the replica is intact. Otherwise it
-    /// is:
+    /// Reports why a replica no longer counts towards quorums. There are two cases:
     ///
-    /// * *fenced*: it may have forgotten votes or entries; or
-    /// * *split*: its log has diverged from another member's.
+    /// * The replica is *fenced*: it may have forgotten votes or entries.
+    /// * The replica is *split*: its log has diverged from another member's.
     ///
-    /// `by` is the node that revealed the problem.
+    /// Returns `None` if neither applies. `by` is the node that revealed the problem.
     pub(crate) fn of_standing(
         group: GroupId,
         replica: &Replica,
@@ -226,8 +224,9 @@ impl Notice {
         let by = by.map_or_else(|| "another node".to_owned(), |node| format!("node {node}"));
         let last = replica.last_index();
         let evidence = replica.evidence();
-        // The evidence is what another member remembers of this replica. If it has no term, this replica was removed
-        // from its group, because members remember no term of a removed replica.
+        // The evidence is what another member remembers of this replica. `answered` is the highest term that it
+        // recorded from this replica. Zero means that this replica was removed from the group, because members keep no
+        // term for a removed replica.
         let has_left = evidence.is_some_and(|it| it.promises.answered.number() == 0);
         if code == Code::ReplicaForgot && has_left {
             let (code, group) = (Code::ReplicasLeft, Some(group));
@@ -244,7 +243,7 @@ impl Notice {
             Some(Index::ZERO) if code == Code::GroupSplit => {
                 "an operator lets the group continue without this replica".to_owned()
             }
-            // The evidence does not survive a restart, so the exact cause is not known.
+            // The evidence is lost in a restart. Without it, the exact cause is not known.
             None if code == Code::GroupSplit => format!(
                 "others have other committed entries, or the group continues without this replica; it keeps its log up \
                  to {last}"
@@ -267,7 +266,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
         Some(Self { code, group, text })
     }
 
-    /// Reports that a machine which had stopped was given the state of the other replicas.
+    /// Reports that a machine had stopped, and that its state was replaced with that of the other replicas.
     pub(crate) fn of_replaced_state(group: GroupId, stopped_at: Index) -> Self {
         Self {
             code: Code::StateReplaced,
@@ -390,8 +389,8 @@ impl Notices {
         (now_ns.saturating_sub(*reported_ns) < TRANSIENT_NS).then(|| notice.clone())
     }
 
-    /// Logs the lasting problems that are found by polling, and have no event of their own. `reasons` are all such
-    /// problems that exist now. A reason is queued only if its code was absent from the previous call.
+    /// Queues notices for the lasting problems that are new. The caller finds such problems by polling, and passes all
+    /// current ones in `reasons`. A problem is new if its code was absent from the previous call.
     pub(crate) fn push_lasting(&mut self, reasons: &[HealthReason]) {
         let codes = reasons.iter().map(|reason| reason.code).collect();
         let known = std::mem::replace(&mut self.lasting, codes);

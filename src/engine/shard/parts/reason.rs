@@ -1,11 +1,11 @@
-//! Helpers that build the *reasons* of `margay health`, each of which describes one problem. `turn::health` collects
-//! the reasons of a shard.
+//! Helpers that build the *reasons* that `margay health` shows. A reason describes one problem. The module
+//! `turn::health` collects the reasons of a shard.
 
 use crate::codes::Code;
 use margay_types::{GroupId, ShardId};
 use margay_wire::admin::HealthReason;
 
-/// The maximum number of groups that a reason names as preventing the removal of the log's oldest segment file.
+/// Groups can block the removal of the log's oldest segment file. A reason names at most this many of those groups.
 pub(crate) const HOLDERS_NAMED_MAX: usize = 4;
 
 /// Returns the health reason for a problem of a shard.
@@ -24,8 +24,8 @@ pub(crate) fn reason(
     }
 }
 
-/// Estimates how many seconds the remaining work `left` takes, if the work `done` took `took_ns`. Returns `None` if
-/// `done` is zero.
+/// Estimates how many seconds the remaining work takes. `left` and `done` are amounts of work in the same unit, and
+/// `done` took `took_ns`. Returns `None` if `done` is zero.
 pub(crate) fn seconds_at_pace(left: u64, done: u64, took_ns: u64) -> Option<u64> {
     let left_ns = (u128::from(left) * u128::from(took_ns)).checked_div(u128::from(done))?;
     u64::try_from(left_ns / 1_000_000_000).ok()

@@ -1,7 +1,14 @@
 //! Measures where commands spend their time on the leaders of a shard, to help operators tune a node.
 //!
-//! The stages are: waiting in a batch for the log write to begin, the write itself, waiting for a quorum, and waiting
-//! to be applied. To keep the cost low, only a sample of the entries is followed through them.
+//! The log entry of a command goes through four stages:
+//!
+//! 1. It waits in a batch for the log write to begin. The *write pacer*, which limits the rate of writes, may prolong
+//!    this wait.
+//! 2. The batch is written to disk.
+//! 3. The entry waits for a quorum.
+//! 4. It waits to be applied.
+//!
+//! To keep the cost low, only a sample of the entries is tracked through these stages.
 
 use crate::storage::Sequence;
 use margay_types::{GroupId, Index};
@@ -10,28 +17,28 @@ use margay_wire::admin::CommandTimes;
 /// One entry out of this many is sampled. The number is prime, so that the samples do not always fall on the same
 /// position in the batches that clients send.
 const SAMPLED_EVERY: u64 = 127;
-/// The maximum number of entries that are followed at the same time.
+/// The maximum number of entries that are tracked at the same time.
 const FOLLOWED_MAX: usize = 4;
-/// The age at which a sample is discarded. This is needed because an entry is never reported as applied if its leader
-/// has stepped down.
+/// The age after which an unfinished sample is discarded. A sample stays unfinished if its leader steps down.
 const SAMPLE_TIMEOUT_NS: u64 = 2_000_000_000;
-/// The time of a stage that a sample has not reached.
+/// The placeholder for the timestamp of a stage that a sample has not reached.
 const NOT_YET: u64 = u64::MAX;
 
 /// The times at which a sampled entry reached each stage.
 #[derive(Debug)]
 struct Sample {
     entry: (GroupId, Index),
-    /// The log batch that contains the entry.
+    /// The sequence number of the log batch that contains the entry.
     batch: Sequence,
     appended_ns: u64,
-    /// Not a point in time, but a duration: how long the write pacer held the batch back.
+    /// How long the write pacer held the batch back. Unlike the other `_ns` fields, this is a duration.
     paced_ns: u64,
     submitted_ns: u64,
     durable_ns: u64,
     committed_ns: u64,
 }
 
+/// The samples in progress, and the total time of each stage over the finished samples.
 #[derive(Debug, Default)]
 pub(crate) struct StageSampler {
     followed: Vec<Sample>,
@@ -39,6 +46,8 @@ pub(crate) struct StageSampler {
 }
 
 impl StageSampler {
+    /// Returns whether an entry belongs to the sample. Adding the group number makes different groups sample different
+    /// indexes.
     #[inline]
     pub(crate) fn is_sampled(group: GroupId, index: Index) -> bool {
         (index.number() + u64::from(group.number())).is_multiple_of(SAMPLED_EVERY)
@@ -48,6 +57,8 @@ impl StageSampler {
         self.times
     }
 
+    /// Starts tracking an entry, unless `FOLLOWED_MAX` entries are tracked already. First discards expired samples, and
+    /// any earlier sample at the same index of the group.
     #[cold]
     pub(crate) fn on_appended(&mut self, entry: (GroupId, Index), batch: Sequence, now_ns: u64) {
         self.followed
@@ -65,8 +76,7 @@ impl StageSampler {
         }
     }
 
-    /// Called when a log write begins. The write pacer, which limits the rate of writes, has held it back for
-    /// `held_ns`.
+    /// Called when a log write begins that the write pacer has held back for `held_ns`.
     pub(super) fn on_held(&mut self, held_ns: u64, now_ns: u64) {
         for sample in self
             .followed
@@ -77,6 +87,8 @@ impl StageSampler {
         }
     }
 
+    /// Called when the batches up to `newest` have been submitted to the disk. Here and in the next two functions,
+    /// `min` replaces `NOT_YET`, but keeps a time that is already set.
     pub(super) fn on_submitted(&mut self, newest: Sequence, now_ns: u64) {
         for sample in self.followed.iter_mut().filter(|it| it.batch <= newest) {
             sample.submitted_ns = sample.submitted_ns.min(now_ns);
@@ -98,8 +110,9 @@ impl StageSampler {
 
     /// Completes the sample of an applied entry, if there is one, and adds the time of each stage to the totals.
     ///
-    /// If the write pacer is holding back the log's next write, `held_since_ns` says since when. The entry may be in
-    /// that write, because the followers can commit it without the leader's disk.
+    /// The followers can commit an entry before the leader has written it. The write stages are then cut off at the
+    /// commit, and the write pacer may still be holding the entry's batch back. `held_since_ns` is the start of the
+    /// pacer's current hold, if there is one.
     #[cold]
     pub(crate) fn on_applied(
         &mut self,

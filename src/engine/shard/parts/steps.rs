@@ -1,8 +1,10 @@
 //! Holds the deferred work of membership changes on a shard: messages to send, and groups to poll.
 //!
-//! Messages are sent at the end of the turn (one iteration of the shard's event loop). A group whose members are
-//! changing is *hurried* for a short time: it is polled in every tick, so that the change of a small group takes only a
-//! few round trips.
+//! The messages coordinate the steps of a change between nodes. They are sent at the end of the *turn* (one iteration
+//! of the shard's event loop).
+//!
+//! A Raft group whose members are changing is *hurried* for a short time, which means that it is polled in every tick.
+//! Each step then starts soon after the previous one, and a group with little data is changed in a few round trips.
 
 use margay_types::{GroupId, NodeId};
 use margay_wire::peer::StepWord;
@@ -32,12 +34,13 @@ impl PendingSteps {
         std::mem::take(&mut self.hurried)
     }
 
-    /// Puts back a group that `take_hurried` returned. If `hurry` was called for it meanwhile, the newer deadline
-    /// stays.
+    /// Puts back a group that `take_hurried` returned. If `hurry` was called for the group meanwhile, the deadline from
+    /// that call stays.
     pub(crate) fn keep_hurrying(&mut self, group: GroupId, until_tick: u64) {
         self.hurried.entry(group).or_insert(until_tick);
     }
 
+    /// Has `group` polled in every tick until `until_tick`.
     pub(crate) fn hurry(&mut self, group: GroupId, until_tick: u64) {
         self.hurried.insert(group, until_tick);
     }

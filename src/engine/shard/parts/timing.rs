@@ -1,14 +1,15 @@
 //! Holds a node's election timeout, the intervals that are derived from it, and whether leaders serve reads by lease.
 //!
-//! Operators can change the timeout while the cluster runs, but leases depend on it. A follower promises its leader not
-//! to vote or campaign for a certain time (`sticky_ticks_max`), and the leader serves reads without a quorum on the
-//! strength of that promise. So the promise must not exceed either of two timeouts:
+//! Operators can change the timeout while the cluster runs. This needs care, because leases depend on it. A follower
+//! promises its leader not to vote or campaign for a certain time (`sticky_ticks_max`). The leader relies on that
+//! promise to serve reads without a quorum. The promised time must not exceed either of two election timeouts:
 //!
 //! * the current one;
 //! * the one that applies after a restart, which is stored in the node's *manifest* file.
 //!
-//! A change therefore has a transition period. In it, replicas use the longer of the old and the new timeout, and the
-//! shorter heartbeat interval. Shard 0 directs the change for all shards of the node: see `control::timeouts`.
+//! A change of the timeout has a transition period, which gives all nodes time to learn of it. During this period,
+//! replicas use the longer of the old and the new timeout, and the shorter heartbeat interval. Shard 0 directs the
+//! change for all shards of the node: see `control::timeouts`.
 
 use crate::limits::TICK_NS;
 use crate::shard::parts::facts::NodeFacts;
@@ -18,11 +19,11 @@ use margay_wire::admin::{ClusterSetting, Leases, NodeTiming};
 use std::sync::Arc;
 
 const TICK_MS: u64 = TICK_NS / 1_000_000;
-/// The longest heartbeat interval. The interval is a fifth of the election timeout, but is capped because followers
-/// learn of commits from heartbeats.
+/// The longest heartbeat interval. The interval is normally a fifth of the election timeout. It is capped so that
+/// followers, which learn of commits from heartbeats, do not lag far behind.
 const HEARTBEAT_TICKS_MAX: u32 = 50;
-/// The shortest transition period of a change of the election timeout, so that all nodes have time to learn of the
-/// change. The period lasts as long as the old timeout, if that is longer.
+/// The minimum length of a transition period. If the old election timeout is longer, the period lasts as long as that
+/// timeout.
 const TIMEOUT_CHANGE_TICKS_MIN: u64 = 100;
 
 /// The timing settings that shard 0 decides for all shards of the node.
@@ -32,7 +33,7 @@ pub(crate) struct TimingSettings {
     pub(crate) change: u64,
     /// The election timeout.
     pub(crate) timeout: Ticks,
-    /// A lower bound for the election timeout that the node would have after a restart.
+    /// A lower bound for the election timeout that the node would read from its manifest after a restart.
     pub(crate) durable: Ticks,
     pub(crate) leases: Leases,
 }
@@ -44,8 +45,8 @@ pub(crate) struct Timing {
     order: TimingSettings,
     /// The Raft options, which all replicas of the shard share.
     options: Arc<Options>,
-    /// The default election timeout, which applies if the cluster sets none. The waiting times in `limits` are chosen
-    /// for this timeout.
+    /// The default election timeout, which applies if the cluster sets none. The constant timeouts in the module
+    /// `limits` assume this value.
     default_timeout: Ticks,
     /// The tick at which the transition period of the current change ends.
     change_end: Option<u64>,
@@ -59,8 +60,8 @@ fn with_timeout(options: Options, timeout: Ticks, heartbeat_ticks: Ticks) -> Opt
     Options {
         election_ticks_min: timeout,
         election_ticks_max: Ticks::new(2 * timeout.number()),
-        // The least difference between the timeouts of two voters. One candidate's vote request should arrive before
-        // the next voter campaigns.
+        // Voters get staggered election timeouts, at least this far apart. One candidate's vote request should arrive
+        // before the next voter campaigns.
         election_slot_ticks: Ticks::new((timeout.number() / 15).max(2)),
         heartbeat_ticks,
         ..options
@@ -129,8 +130,8 @@ impl Timing {
         }
     }
 
-    /// Ends the transition period if its time is over, and then returns the final Raft options. Returns `None` in all
-    /// other calls.
+    /// If a transition period is due to end at `tick` or earlier, ends it and returns the final Raft options. Otherwise
+    /// returns `None`.
     pub(crate) fn end_change(&mut self, tick: u64) -> Option<Options> {
         self.change_end.take_if(|end| *end <= tick)?;
         let timeout = self.order.timeout;
@@ -163,15 +164,16 @@ impl Timing {
         self.election_ticks().saturating_sub(default_timeout)
     }
 
-    /// Returns a timeout for responses of other nodes, extended by `extra_ticks`. `usual_ms` is its value with the
-    /// default election timeout.
+    /// Returns `usual_ms` plus `extra_ticks`, in milliseconds. `usual_ms` is a timeout for the responses of other nodes
+    /// that was chosen for the default election timeout.
     pub(crate) fn wait_ms(&self, usual_ms: u64) -> u64 {
         usual_ms + self.extra_ticks() * TICK_MS
     }
 
-    /// Returns how long a shard of another node may be silent before the quiescent groups that rely on it wake up.
-    /// Quiescent groups are idle, and rely on heartbeats between shards instead of their own. The time covers at least
-    /// three such heartbeats.
+    /// Returns the timeout after which quiescent groups wake up.
+    ///
+    /// A *quiescent* group is idle, and sends no heartbeats of its own. It relies on heartbeats between the shards of
+    /// different nodes, and wakes up if these stop. The timeout covers at least three of their intervals.
     pub(crate) fn quiescence_timeout_ticks(&self) -> u64 {
         self.election_ticks() * 3 / 5
     }
@@ -185,9 +187,9 @@ impl Timing {
         report
     }
 
-    /// Asserts that the time for which replicas promise not to vote is within their election timeout, both now and
-    /// after a restart. The leases of other nodes rely on that. `manifest_timeout` is the election timeout in the
-    /// manifest, if it is known.
+    /// Asserts that `sticky_ticks_max` does not exceed the election timeout, both now and after a restart. The leases
+    /// of other nodes rely on this. `manifest_timeout` is the election timeout in the manifest, if it is known, where 0
+    /// stands for the default.
     pub(crate) fn check_invariants(&self, manifest_timeout: Option<Ticks>) {
         let (sticky, waited) = (
             self.options.sticky_ticks_max,

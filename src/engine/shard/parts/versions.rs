@@ -1,15 +1,19 @@
-//! Tracks the versions that groups should have, and the format that a shard may write to its log.
+//! Tracks the versions that Raft groups should have, and the format that a shard may write to its log.
 //!
-//! During a rolling upgrade, a node must be able to go back to its previous binary. So new behaviour is enabled only
-//! when an operator raises the *rules*, which are the version of the cluster. Each state machine (*machine*) has a
-//! version too. Records in a new format are written only after the *manifest*, the file with the node's identity, has
-//! been raised to that format.
+//! During a rolling upgrade, a node must be able to go back to its previous binary. Three kinds of version control when
+//! new behaviour begins:
+//!
+//! * The *rules* are the feature level of the whole cluster. New behaviour is enabled only when an operator raises
+//!   them.
+//! * Each kind of state machine (*machine*) has its own version.
+//! * The *manifest*, the file with the node's identity, has a format version. Log records in a new format are written
+//!   only after the manifest has been raised to that format.
 
 use crate::storage::node_manifest;
 use margay_types::Rules;
 
-/// The versions of built-in machines that earlier releases support. A row `(machine, rules, version)` says that the
-/// last release without `rules` supports `machine` up to `version`.
+/// The highest versions of built-in machines that earlier releases support. Each row is `(machine, rules, version)`.
+/// For example, the last release before `Rules::MEMBERS` supports `map` up to version 3.
 const RELEASED: [(&str, Rules, u32); 5] = [
     ("map", Rules::MEMBERS, 3),
     ("kv", Rules::TRUST, 1),
@@ -22,7 +26,8 @@ const RELEASED: [(&str, Rules, u32); 5] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
     rules: Rules,
-    /// The version of each machine, by name. A machine is absent if no version was set for it after `Rules::FIRST`.
+    /// The version of each machine, by name. A machine is listed only if its version was set under later rules than
+    /// `Rules::FIRST`.
     machines: Vec<(String, u32)>,
 }
 
@@ -54,8 +59,8 @@ impl Versions {
     /// Returns the highest version of `machine` that this node proposes for use. The binary supports the versions
     /// `oldest` to `newest`.
     ///
-    /// Nodes can go back to the previous release until the rules are raised. So a machine that has no version yet must
-    /// not start with one that the previous release lacks, and the result is capped by `RELEASED`. There is no cap
+    /// The result is `newest`, unless the machine has no version yet. Its first version is capped by `RELEASED`,
+    /// because nodes may still go back to an earlier release that supports the current rules. The cap does not apply
     /// under `Rules::FIRST`, where a machine normally starts with its oldest version.
     pub(crate) fn offered(&self, machine: &str, (oldest, newest): (u32, u32)) -> u32 {
         let is_first = self.rules > Rules::FIRST && self.of(machine).is_none();
@@ -73,10 +78,11 @@ impl Versions {
     }
 }
 
-/// The format version of the node's manifest, and the version that this shard is waiting for.
+/// The format version that the node's manifest has (`written`), and the one that has been requested (`wanted`, or 0 if
+/// none).
 ///
-/// A binary refuses a data directory whose manifest has a format that it does not know. So the manifest's format
-/// determines which records may be written to the log.
+/// A binary refuses a data directory whose manifest has a format that it does not know. Raising the manifest first thus
+/// keeps an old binary from reading log records that it cannot understand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ManifestFormat {
     written: u16,
@@ -93,8 +99,8 @@ impl Default for ManifestFormat {
 }
 
 impl ManifestFormat {
-    /// Requests the format that records of these rules need, and returns whether the manifest already has it. If not,
-    /// the caller must wait, and `take_wanted` returns the request.
+    /// Returns whether the manifest has the format that log records need under `rules`. If not, records a request for
+    /// that format, which `take_wanted` returns. The caller must then wait before it writes such records.
     pub(crate) fn request(&mut self, rules: Rules) -> bool {
         let needed = node_manifest::format_of(rules);
         if self.written < needed {
@@ -103,17 +109,17 @@ impl ManifestFormat {
         self.written >= needed
     }
 
-    /// Returns whether the manifest already has the format of these rules. The answer does not depend on the node's
-    /// replica of the cluster's metadata, which may be damaged.
+    /// Returns whether the manifest already has the format that `rules` need. This works even if the node's replica of
+    /// the cluster's metadata is damaged.
     ///
-    /// It does not prove that the rules are in force. The format is raised before the first record that needs it is
-    /// written, and some rules share a format.
+    /// A result of `true` does not prove that the cluster uses `rules`. The format is raised ahead of the first record
+    /// that needs it, and some rules share a format.
     pub(crate) fn covers(self, rules: Rules) -> bool {
         self.written >= node_manifest::format_of(rules)
     }
 
-    /// Returns the newer format that a record is waiting for, if any. Clears the request, so that the shard passes it
-    /// on only once.
+    /// Returns the requested format, if it is newer than the manifest's. Clears the request, so that it is returned
+    /// only once.
     pub(crate) fn take_wanted(&mut self) -> Option<u16> {
         let wanted = std::mem::take(&mut self.wanted);
         (wanted > self.written).then_some(wanted)

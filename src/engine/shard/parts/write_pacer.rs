@@ -1,19 +1,15 @@
 //! Decides when a shard's log starts its next write, if the node has a *disk budget* (limits for IOPS or bandwidth) or
 //! a minimum interval between writes.
 //!
-//! A volume that is asked for more than its limits serves a burst, and then stalls. So the pacer holds a write back
-//! until the budget and the interval allow it. Records that are appended meanwhile join the waiting batch:
+//! A rate-limited volume serves a burst above its limits, and then stalls. To avoid such stalls, the pacer *holds* a
+//! write back until the budget and the interval allow it. Records that are appended meanwhile join the waiting batch.
+//! An idle log thus writes at once, and a busy log writes at an even rate. A full batch waits only for the budget, not
+//! for the interval.
 //!
-//! ```text
-//!   appends   a   b c d   e f    g          h
-//!   writes    [a]      [b c d]  [e f]   [g]      [h]       an idle log writes at once, a busy one evenly
-//! ```
-//!
-//! A full batch waits only for the budget, not for the interval.
-//!
-//! Pacing must not disturb elections. So votes and the first entry of a term are never held back, and no batch is held
-//! for longer than `hold_ns_max`. If the budget would require a longer hold, the log writes anyway and *overdraws* the
-//! budget. Until the budget has caught up, a leader that already has requests in flight refuses further commands.
+//! Pacing must not disturb elections. Votes and the first entry of a term are therefore never held back, and no hold is
+//! longer than `hold_ns_max`, which the caller passes in. If the budget would require a longer hold, the log writes
+//! anyway and *overdraws* the budget. While the budget is overdrawn, a leader that already has requests in flight
+//! refuses further commands.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::{DiskBudget, ReadyBatches, Sequence};
@@ -34,7 +30,7 @@ struct Hold {
     since_ns: u64,
     /// The time from which the budget allows the write.
     booked_ns: u64,
-    /// The time for which the caller was last told to set its timer.
+    /// The time at which the timer from the last `WakeAfter` fires.
     wake_ns: Option<u64>,
 }
 
@@ -42,15 +38,15 @@ struct Hold {
 pub(crate) struct WritePacer {
     budget: Option<Arc<DiskBudget>>,
     interval_ns: u64,
-    /// The last batch whose write has begun.
+    /// The sequence number of the last batch whose write has begun.
     submitted: Sequence,
     /// The time at which the last write began.
     submitted_ns: u64,
     hold: Option<Hold>,
     /// Batches up to this one are written without a hold.
     urgent: Sequence,
-    /// A batch, and a time at which it was already waiting. This batch and all earlier ones are due at most
-    /// `hold_ns_max` after that time. That bounds the wait of a batch that is queued behind full batches.
+    /// The newest batch that was ready at some moment, and the time of that moment. This batch and all earlier ones
+    /// share one deadline, `hold_ns_max` later. Otherwise each batch in a queue could add a full hold of its own.
     queued: (Sequence, u64),
     overdrawn_until_ns: u64,
 }
@@ -83,21 +79,22 @@ impl WritePacer {
         now_ns < self.submitted_ns + self.interval_ns
     }
 
-    /// Returns how long a device that is exactly as fast as the budget would need to finish the I/O booked so far.
+    /// Returns how long the I/O that is already counted against the budget will take, if the device is exactly as fast
+    /// as the budget allows.
     pub(crate) fn expected_ns(&self, now_ns: u64) -> u64 {
         self.budget.as_ref().map_or(0, |it| it.debt_ns(now_ns))
     }
 
-    /// Returns whether the disk has more work than its budget allows within the longest hold of a batch.
+    /// Returns whether the pending disk work would take longer than `hold_ns_max` at the rate of the budget.
     pub(crate) fn is_overdrawn(&self, now_ns: u64) -> bool {
         now_ns < self.overdrawn_until_ns
     }
 
-    /// Returns whether enough time has passed since the last write for the log to count as idle.
+    /// Returns whether enough time has passed since the last write for the log to count as idle. That time is four
+    /// times the minimum spacing of small writes, but at most `hold_ns_max`.
     ///
-    /// An idle log writes an extra record, which confirms that earlier batches are durable. A busy log also has nothing
-    /// to write for a moment after each write. It must not count as idle then, because the extra record would use up
-    /// the budget for the next real batch.
+    /// An idle log writes an extra record, which confirms that earlier batches are durable. A busy log must not do that
+    /// in the short gaps between its writes, because the record would use up the budget for the next real batch.
     pub(crate) fn is_idle(&self, hold_ns_max: u64, now_ns: u64) -> bool {
         let cost_ns = self
             .budget
@@ -106,8 +103,8 @@ impl WritePacer {
         now_ns - self.submitted_ns >= hold_ns_max.min(4 * cost_ns.max(self.interval_ns))
     }
 
-    /// Decides whether the batches that are ready may be written now. The first call for a write books it in the
-    /// budget.
+    /// Decides whether the batches that are ready may be written now. The first call for a write reserves (*books*) a
+    /// time for it in the budget.
     pub(crate) fn decide(
         &mut self,
         ready: ReadyBatches,
@@ -144,8 +141,8 @@ impl WritePacer {
         }
     }
 
-    /// Called when a write has begun. Returns the total time for which it was held back, and the part of that time that
-    /// the budget caused.
+    /// Called when a write has begun. Returns two durations in nanoseconds: how long the write was held back in total,
+    /// and how much of that the budget caused.
     pub(crate) fn on_submitted(&mut self, newest: Sequence, bytes: u64, now_ns: u64) -> (u64, u64) {
         assert!(
             newest > self.submitted,

@@ -1,13 +1,13 @@
 //! Repairs a damaged replica that lacks only log entries, by fetching them from any member that has them.
 //!
-//! No leader is needed, and a damaged replica also serves the entries that it can still read. So members with different
-//! damage can repair each other.
+//! No leader is needed. Even a damaged replica serves the entries that it can still read, so members with different
+//! damage can repair each other. A repair has these steps:
 //!
-//! ```text
-//!   damaged replica ── missing range, once a second ──> all connected nodes
-//!                   <── entries ─────────────────────── each node that has them
-//!   the entries are written to the log ──> they are durable ──> the replica is read from disk, and starts
-//! ```
+//! 1. Once a second, the shard asks all connected nodes for the missing range of entries (the `Hole`).
+//! 2. Each node that has the entries sends them, and the shard writes them to its log.
+//! 3. When the entries are durable, the replica is read from disk, and starts.
+//!
+//! The messages carry the group's *origin*, which distinguishes it from other groups that have had the same id.
 //!
 //! If no member has the entries, the replica must be replaced: see `replacement_requests`.
 
@@ -23,8 +23,8 @@ use margay_types::{GroupId, Index, Stamp};
 use margay_wire::peer::{self, Missing};
 
 impl Repairs {
-    /// Called when a repaired replica has been read from disk. Returns whether it is still needed, which it is not if
-    /// it was deleted or replaced meanwhile.
+    /// Called when a repaired replica has been read from disk. Returns `false` if the replica was deleted or replaced
+    /// during the read.
     pub(crate) fn end_reading(&mut self, group: GroupId) -> bool {
         self.pending.on_read(group)
     }
@@ -93,8 +93,8 @@ impl Repairs {
         }
     }
 
-    /// Starts reading the entries that a peer has requested, if this shard has them and not too many such reads are in
-    /// flight. Otherwise it sends no response, because the peer asks all nodes.
+    /// Starts reading the entries that a peer has requested. Ignores the request if this shard lacks the entries, or
+    /// has too many such reads in flight. No refusal is needed, because the peer asks all nodes.
     fn load_for_peer<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -151,8 +151,8 @@ impl Repairs {
         }
     }
 
-    /// Writes the missing entries that a peer has sent to the log, skipping those that have already arrived. Then asks
-    /// the same peer for the entries that are still missing.
+    /// Handles missing entries that a peer has sent: writes them to the log, except those that arrived earlier. If any
+    /// were written, asks the same peer for the entries that are still missing.
     fn on_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

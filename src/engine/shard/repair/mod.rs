@@ -1,15 +1,17 @@
-//! Finds damage in a shard's log, and repairs damaged replicas. The table lists the remedies from the cheapest to the
+//! Finds damage in a shard's log, and repairs damaged replicas. The table lists the remedies, from the cheapest to the
 //! last resort:
 //!
 //! | module | remedy |
 //! | --- | --- |
-//! | `scrub` | finds damage while the data is still in memory, so that it can be written again |
+//! | `scrub` | finds damage while the data is still in memory, so that the data can be written again |
 //! | `missing_entries` | a replica that lacks only log entries fetches them from any member |
-//! | `replacement_requests` | a replica that has lost data for good is replaced, if the others are a quorum |
+//! | `replacement_requests` | a replica that cannot be repaired is replaced, if the others are a quorum |
 //! | `forced_recovery` | an operator lets the group continue with a single replica |
 //!
 //! A forced recovery is needed if no quorum is left. It is also needed if all members have lost a log entry that the
-//! state machine keeps as part of its state. `pending` tracks the repairs that are in progress.
+//! state machine keeps as part of its state.
+//!
+//! The module `pending` tracks the replicas that are fetching missing entries.
 //!
 //! Invariants:
 //!
@@ -68,9 +70,10 @@ impl Repairs {
         self.pending.forget(group);
     }
 
-    /// Called when a message for this node names a higher replica number than the local replica has. The local replica
-    /// was then replaced earlier, and a rollback of the disk must have brought it back. The shard will request another
-    /// replacement.
+    /// Records that the local replica of a group is outdated, so that the shard requests its replacement.
+    ///
+    /// Called when a message is addressed to a higher replica number than the local replica has. This means that the
+    /// local replica was replaced earlier, and has come back because the disk was restored from an older copy.
     pub(crate) fn on_outdated(&mut self, group: GroupId) {
         self.pending.outdated.insert(group);
     }

@@ -1,7 +1,7 @@
 //! Tracks the repairs in which a damaged replica fetches missing log entries from other members.
 //!
-//! A replica first waits for its entries, then for them to become durable, and is finally read from disk in order to
-//! start. This file also limits the reads that this shard does for damaged replicas on other nodes.
+//! A replica first waits for its entries, and then for them to become durable. Finally it is read from disk, so that it
+//! can start. This file also limits how many reads the shard runs at once for damaged replicas on other nodes.
 
 use crate::limits::{REPAIR_READS_MAX, REPAIR_TRIES, REPAIRS_MAX};
 use crate::shard::stored::recovery::DamagedGroup;
@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(super) struct PendingRepair {
     pub(super) damage: Box<LogDamage>,
-    /// Distinguishes this group from any other that has had the same id. Consists of the index at which the cluster's
-    /// metadata group created it, and a number (its stamp) that it got then.
+    /// Distinguishes this group from any other that has had the same id. Holds the index of the entry that created the
+    /// group in the log of the cluster's metadata group, and the group's generation number (`Stamp`).
     pub(super) origin: (Index, Stamp),
     /// How many times the other members were asked since the last entry arrived.
     attempts: u32,
@@ -32,7 +32,8 @@ pub(super) struct PendingRepairs {
 
     /// The number of reads in flight for damaged replicas on other nodes.
     peer_reads: usize,
-    /// The groups whose local replica is outdated: a recent message for this node has named a higher replica number.
+    /// The groups whose local replica is outdated, as shown by a recent message that was addressed to a higher replica
+    /// number on this node.
     pub(super) outdated: BTreeSet<GroupId>,
 }
 
@@ -84,7 +85,8 @@ impl PendingRepairs {
         chosen.collect()
     }
 
-    /// Returns whether the repair of this replica is still likely to succeed. If not, the replica must be replaced.
+    /// Returns whether the replica's repair may still succeed: its entries were requested fewer than `REPAIR_TRIES`
+    /// times since the last progress, or it is already being read from disk.
     pub(super) fn may_be_repaired(&self, group: GroupId) -> bool {
         let waiting = self.waiting.get(&group);
         waiting.is_some_and(|repair| repair.attempts < REPAIR_TRIES) || self.is_reading(group)
@@ -120,8 +122,7 @@ impl PendingRepairs {
         self.waiting.remove(&group).map(|repair| repair.damage)
     }
 
-    /// Forgets the repair of a replica. Called when the read of the replica has ended or failed, and when the replica
-    /// is replaced or deleted.
+    /// Forgets the repair of a replica, because the repair has succeeded or failed, or the replica no longer exists.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.waiting.remove(&group);
         self.reading.remove(&group);

@@ -1,19 +1,16 @@
 //! Asks a group's leader to replace a damaged replica, so that no operator is needed.
 //!
 //! A replica that lacks only log entries first tries to fetch them (see `missing_entries`). If it has lost other data,
-//! or no member has the entries, it must be replaced. A damaged replica takes no part in Raft, so its shard asks on its
-//! behalf:
-//!
-//! ```text
-//!   shard with the damaged replica ── request, once a second ──> leader
-//!   the leader starts the replacement if that voter is silent, and the other voters are a quorum
-//! ```
+//! or no member has the entries, it must be replaced. A damaged replica takes no part in Raft, so its shard sends the
+//! request (a `Plea`) on its behalf, once a second. The leader starts the replacement if it has not heard from the
+//! damaged replica for an election timeout, and the other voters are a quorum.
 //!
 //! The new replica gets a new replica number, so it does not matter which votes or entries the old one has lost. If too
 //! few other replicas are intact, the damaged replica is left as it is, because it may have entries that they lack.
 //!
-//! Restoring an older copy of a disk can bring back an *outdated* replica, which has since been replaced. It also
-//! erases the replica that replaced it. The shard then requests a replacement in the same way.
+//! The shard also requests the replacement of an *outdated* replica. Suppose that replica 2 was replaced by replica 5
+//! on the same node, and the disk is then restored from an older copy. Replica 5 is gone, and the outdated replica 2 is
+//! back.
 
 use crate::limits::REPLACEMENT_REQUESTS_MAX;
 use crate::shard::parts::{Environment, PeerId};
@@ -35,8 +32,8 @@ impl Repairs {
         }
     }
 
-    /// Requests replacements for outdated replicas. Groups beyond the limit of one round are forgotten, but their
-    /// members keep sending messages, which mark them as outdated again.
+    /// Requests replacements for up to `REPLACEMENT_REQUESTS_MAX` outdated replicas, and forgets the rest. The rest are
+    /// marked as outdated again when their groups next send them a message.
     fn request_for_outdated<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let groups = std::mem::take(&mut self.pending.outdated).into_iter();
         let requests = groups.take(REPLACEMENT_REQUESTS_MAX).map(|group| Plea {
@@ -51,6 +48,8 @@ impl Repairs {
         }
     }
 
+    /// Requests replacements for the replicas that have lost data and cannot be repaired. Also asks for missing
+    /// entries. Does nothing if the format of the node's manifest file is older than that of `Rules::HEALING`.
     fn request_for_damaged<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.damaged.is_empty() || !context.format.covers(Rules::HEALING) {
             return;
@@ -81,8 +80,8 @@ impl Repairs {
                 .peers
                 .request_replacements(&requests, &mut context.outbox);
         }
-        // `ask_for_missing` counts an attempt, so call it after the check of `may_be_repaired`. The last request for
-        // entries then has a second to be answered before the replica is considered unrepairable.
+        // This call must follow the `may_be_repaired` check above, because it counts an attempt. The last attempt then
+        // has one round in which to succeed, before the replica is considered unrepairable.
         self.ask_for_missing(context);
     }
 }

@@ -1,11 +1,8 @@
 //! Scrubs the log: reads every segment (log file) again within [`SCRUB_PERIOD_NS`], to find damage early.
 //!
 //! Without the scrub, damage could stay hidden until a restart. While the node runs, the replicas still have their data
-//! in memory, and can write it again:
-//!
-//! ```text
-//!   read a segment slowly ──> it is damaged ──> its groups take checkpoints ──> the segment is no longer needed
-//! ```
+//! in memory. So when a segment is damaged, the groups with data in it write new checkpoints, and the segment is then
+//! no longer needed.
 //!
 //! A separate, frequent check verifies that the file of each segment still exists. A deleted file counts as damage, and
 //! is found within seconds.
@@ -21,7 +18,7 @@ use crate::storage::{Disk, SegmentName};
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
     pass: ScrubPass,
-    /// The time at which the next segment is read. 0 until `scrub_if_due` has set the first time.
+    /// The time at which the next segment is read. It is 0 before the first call of `scrub_if_due`.
     next_ns: u64,
     /// Whether a segment is being read.
     is_reading_segment: bool,
@@ -42,8 +39,8 @@ struct ScrubPass {
 }
 
 impl ScrubPass {
-    /// Advances to the segment that begins with the batch `found`. If that segment is not part of this pass, returns
-    /// `false` and begins a new pass, which ends at the batch `newest`.
+    /// Advances to the segment whose first batch is `found`, and returns `true`. If that segment is not part of this
+    /// pass, begins a new pass instead, and returns `false`. The new pass ends at the batch `newest`.
     fn advance_to(&mut self, found: u64, newest: u64) -> bool {
         let is_of_pass = self.last_sequence < found && found <= self.end_sequence;
         *self = match is_of_pass {
@@ -61,7 +58,7 @@ impl ScrubPass {
 }
 
 impl Repairs {
-    /// Starts reading the next segment, and starts a check for missing files, each if it is due.
+    /// Starts reading the next segment if that is due. Also starts a check for missing files if one is due.
     pub(crate) fn scrub_if_due<S: Environment>(&mut self, context: &ShardContext<S>) {
         let now_ns = context.now_ns;
         if self.scrub.next_ns == 0 {
@@ -94,8 +91,8 @@ impl Repairs {
         context: &mut ShardContext<S>,
         segments: &[SegmentName],
     ) {
-        // The data may be rewritten into a segment whose file was deleted too. So the repair is over only when a check
-        // finds all files.
+        // If files are missing, check again at once. Their data may get rewritten into a segment whose file was deleted
+        // too, so the repair is over only when a check finds all files.
         self.scrub.lacks_files = !segments.is_empty();
         self.scrub.next_file_check_ns = context.now_ns
             + if segments.is_empty() {
@@ -110,8 +107,8 @@ impl Repairs {
         }
     }
 
-    /// Returns whether data from a damaged or deleted segment may still have to be written again, so that a restart
-    /// could find it missing.
+    /// Returns whether data from a damaged or deleted segment may still have to be written again. While this is true, a
+    /// restart could lose that data.
     pub(crate) fn is_rewriting<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.scrub.lacks_files || context.log.has_damaged_segments()
     }
@@ -129,6 +126,7 @@ impl Repairs {
             pass.advance_to(found.first_sequence, newest)
                 .then_some(found)
         };
+        // If the first call ends the pass, the second call finds the first segment of the new pass.
         let Some(wanted) = next().or_else(next) else {
             return;
         };
@@ -141,7 +139,8 @@ impl Repairs {
         }));
     }
 
-    /// Called when a segment has been read. If it is damaged, marks it so that its data is written again.
+    /// Called when a segment has been read. If `is_intact` is `Some(false)`, marks the segment as damaged, so that its
+    /// data is written again. `None` means that the segment could not be opened, or that the shard is stopping.
     pub(crate) fn on_scrubbed<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -155,8 +154,8 @@ impl Repairs {
     }
 }
 
-/// Returns the pause between the reads of two segments. It is chosen so that two passes fit into `SCRUB_PERIOD_NS`,
-/// because a new segment may just have missed a pass.
+/// Returns the pause between the reads of two segments. Two passes must fit into `SCRUB_PERIOD_NS`, because a segment
+/// that is created just after a pass begins is not read until the next pass.
 fn scrub_pause_ns<S: Environment>(context: &ShardContext<S>) -> u64 {
     SCRUB_PERIOD_NS / (2 * context.log.used_segments() as u64 + 2)
 }

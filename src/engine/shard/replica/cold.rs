@@ -1,13 +1,13 @@
 //! Queues the results of background tasks for the shard, and limits the number of concurrent reads of log entries.
 //!
-//! A shard must not block, so slow work such as a disk read runs in the background, as a *cold task*. A cold task does
-//! not change any group. It pushes its result into the `ColdInbox`, and the shard handles the result in its next *turn*
-//! (iteration of its event loop).
+//! A *shard* is the event loop of one core, and must not block. So slow work such as a disk read runs in the
+//! background, as a *cold task*. A cold task does not change any group. It pushes its result into the `ColdInbox`, and
+//! the shard handles the result in its next *turn* (iteration of the loop).
 //!
-//! A read of entries holds memory until its result has been used. That could add up to too much, for example when a
-//! thousand groups start at once. So reads for applying and for sending to followers need one of a limited number of
-//! *slots*, and wait in order if none is free. Some slots are reserved for reads that serve the state machines of this
-//! shard.
+//! A read of entries, also called a *load*, holds memory until its result has been used. Too many reads at once could
+//! exhaust memory, for example when a thousand groups start. So a read for a local state machine or for a follower
+//! needs one of a limited number of *slots*. It waits in a queue if none is free. Some slots are reserved for the local
+//! state machines.
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
 use crate::shard::parts::{PeerId, Requester};
@@ -25,12 +25,13 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// The purpose of a read of entries.
+/// The purpose of a read from the log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LoadPurpose {
     /// The entries are to be applied.
     Apply,
-    /// The entries are to be searched for an operator's orders to skip a failed callback.
+    /// The entries are to be searched for `Skip` entries, with which an operator orders the state machine to skip a
+    /// callback that failed.
     Skips,
     /// The entries are to be sent to a follower that is far behind.
     Append {
@@ -39,7 +40,7 @@ pub(crate) enum LoadPurpose {
         /// The append request that will carry the entries.
         append: AppendEntries,
     },
-    /// A chunk of a checkpoint is to be sent to a member that needs the state.
+    /// A chunk of a checkpoint (a snapshot) is to be sent to a member that needs the state.
     Stream {
         /// The member to send it to.
         to: ReplicaNumber,
@@ -48,12 +49,12 @@ pub(crate) enum LoadPurpose {
     },
 }
 
-/// Identifies a read of the log entries that a restored machine needs to rebuild its state. Consists of the number of
-/// the rebuild attempt, and the index of the last entry in the read.
+/// Identifies one of the reads that give a restored machine its kept entries back (see `CleaningResult`). The fields
+/// are the number of the attempt to rebuild the machine, and the index of the last entry in the read.
 pub(crate) type PieceId = (u64, Index);
 
-/// An event that lets the work on kept entries continue. Kept entries are log entries that a machine retains as part of
-/// its state.
+/// An event that lets the background work on *kept entries* continue. These are log entries that a machine retains as
+/// part of its state. The work, called *cleaning*, runs in small steps.
 #[derive(Debug)]
 pub(crate) enum CleaningResult {
     /// The next step is due, without a pause.
@@ -75,7 +76,8 @@ pub(crate) enum BackupRead {
     Chunk(u32, Result<Vec<u8>, StorageError>),
     /// Log entries that the checkpoint refers to, because the machine retains them as part of its state.
     Entries(Result<LoadedKeptEntries, StorageError>),
-    /// The disk space that new checkpoints would need, and the space that is available.
+    /// The disk space that new checkpoints would need, and the space that is available. This read measures the disk,
+    /// and returns no data.
     Space(Box<CheckpointRoom>),
 }
 
@@ -90,7 +92,7 @@ pub(crate) enum ColdResult<D: Disk> {
         replica: ReplicaNumber,
         /// The purpose of the read.
         purpose: LoadPurpose,
-        /// Whole records, starting with the first requested one.
+        /// The records that were read, starting with the first requested one. No record is cut off.
         result: Result<LoadedEntries, StorageError>,
     },
     /// A checkpoint that was received from another replica has been read from the local log and decoded.
@@ -104,7 +106,8 @@ pub(crate) enum ColdResult<D: Disk> {
         /// The decoded state, or the reason why decoding failed.
         result: Result<Box<DecodedState>, DecodeFailure>,
     },
-    /// A replica's own checkpoint was decoded, so that the replica can replay its log and skip a failed callback.
+    /// A replica's own checkpoint was decoded. The replica will replay its log from there, and skip a callback that
+    /// failed.
     ReloadedForSkip {
         /// The group of the replica.
         group: GroupId,
@@ -119,31 +122,31 @@ pub(crate) enum ColdResult<D: Disk> {
         peer: PeerId,
         /// The peer's request.
         missing: Missing,
-        /// Whole records, starting with the first requested one.
+        /// The records that were read, starting with the first requested one. No record is cut off.
         result: Result<LoadedEntries, StorageError>,
     },
-    /// A replica was read from the log after its repair.
+    /// A damaged replica has been repaired, and its state has been read from the log.
     Repaired {
         /// The group of the replica.
         group: GroupId,
         /// The replica, ready to start.
         result: Result<Box<RecoveredReplica>, ReplicaError>,
     },
-    /// The node's copy of the table of nodes was written.
+    /// This node's copy of the list of the cluster's nodes was written to disk.
     NodeTableWritten {
         /// The file handles, returned for use by the next write.
         files: ManifestFiles<D>,
         /// `Ok` if the table is durable.
         result: Result<(), StorageError>,
     },
-    /// A segment of the log was read to check it for damage.
+    /// A segment (log file) was read to check it for damage.
     Scrubbed {
         /// The segment that was checked.
         segment: SegmentName,
         /// Whether the segment is undamaged. `None` if the check was inconclusive.
         is_intact: Option<bool>,
     },
-    /// A check of the log's files has finished. The files of the listed segments are missing.
+    /// A check that the log's files still exist has finished. The files of the listed segments are missing.
     SegmentsGone(Vec<SegmentName>),
     /// An encoder has produced the next piece of a checkpoint.
     Encoded {
@@ -165,7 +168,7 @@ pub(crate) enum ColdResult<D: Disk> {
     },
     /// The work on kept entries (see `CleaningResult`) can continue.
     Cleaning(CleaningResult),
-    /// The pause that limits the rate of sending to followers that are far behind has ended.
+    /// A rate-limiting pause has ended, so more entries may be sent to followers that are far behind.
     CatchUpsDue,
     /// The log's next write is due. This result only wakes the shard, which tries to write at the end of each turn.
     WriteDue,
@@ -180,8 +183,8 @@ pub(crate) enum ColdResult<D: Disk> {
         group: GroupId,
         result: Result<Box<DecodedState>, DecodeFailure>,
     },
-    /// The number of bytes that the log can still take before it counts as short of space (`SpaceLevel::Soft`),
-    /// measured for an operator's request about resource usage.
+    /// The answer to an operator's request about resource usage: how many more bytes the log can take before it counts
+    /// as short of space (`SpaceLevel::Soft`).
     DiskSpace(Requester, u64),
     /// The number of bytes by which the log can grow on disk.
     FreeBytes(u64),
@@ -202,7 +205,7 @@ pub(crate) struct LoadSlots {
     in_flight: usize,
     /// The groups that wait for a slot, to read entries for their machines.
     waiting: VecDeque<GroupId>,
-    /// The followers for which a read waits for a slot.
+    /// The followers that wait for a slot, to be sent entries from disk (a *catch-up*).
     waiting_catch_ups: VecDeque<CatchUpId>,
 }
 
@@ -212,12 +215,13 @@ impl LoadSlots {
         self.try_take(LOADS_MAX)
     }
 
-    /// Takes a slot for a read that serves a follower. Returns `false` if no slot is free for that purpose. Some slots
-    /// are reserved for machines, which reads for followers could otherwise starve.
+    /// Takes a slot for a read that serves a follower. Returns `false` if no slot is free for followers. Followers get
+    /// only some of the slots, so that they cannot starve the local machines.
     pub(crate) fn try_begin_for_follower(&mut self) -> bool {
         self.try_take(LOADS_FOR_FOLLOWERS_MAX)
     }
 
+    /// Takes a slot if fewer than `slots` reads are in flight, and returns whether it did.
     fn try_take(&mut self, slots: usize) -> bool {
         let has_slot = self.in_flight < slots;
         self.in_flight += usize::from(has_slot);
@@ -239,13 +243,13 @@ impl LoadSlots {
         self.waiting.retain(|waiting| *waiting != group);
     }
 
-    /// Queues a follower for which a read waits for a slot.
+    /// Queues a follower that waits for a slot.
     pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
         self.waiting_catch_ups.push_back(catch_up);
     }
 
-    /// Frees the slot of a finished read, and returns the waiting groups that should try again. Returns a group for
-    /// every free slot, and not just one group, because some of them may no longer need a slot.
+    /// Frees the slot of a finished read, and dequeues the waiting groups that should try again. It dequeues one group
+    /// per free slot, because a dequeued group may turn out not to need its slot any more.
     ///
     /// # Panics
     /// Panics if no read was in flight.
@@ -317,7 +321,7 @@ mod tests {
         assert_eq!(loads.end(), []);
     }
 
-    /// This holds however many followers are behind.
+    /// Reads for followers cannot take all slots, however many followers are behind.
     #[test]
     fn some_places_are_for_what_machines_here_apply() {
         let mut loads = LoadSlots::default();

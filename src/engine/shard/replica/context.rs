@@ -1,9 +1,11 @@
 //! Defines `ShardContext`, which holds the resources that the groups of a shard share, such as the log, the outgoing
 //! messages, the clock and reusable buffers.
 //!
-//! A shard is the part of a node that runs on one core. It works in *turns*, the iterations of its event loop.
+//! A *shard* is the part of a node that runs on one core. It works in *turns*, the iterations of its event loop. The
+//! other shards of the same node are its *siblings*.
 //!
-//! Group 0 is the Raft group that stores the cluster's own metadata.
+//! *Group 0* is the Raft group that stores the cluster's own metadata. The *manifest* is the file that holds the node's
+//! identity and the format number of its data.
 
 use crate::shard::parts::alarms::Alarms;
 use crate::shard::parts::error::ShardError;
@@ -53,8 +55,7 @@ use std::sync::Arc;
 pub(crate) struct ShardContext<S: Environment> {
     /// The facts about this node and shard that were known at startup.
     pub(crate) facts: NodeFacts,
-    /// The id of this node's cluster, from the manifest (the file with the node's identity). Zero until the node
-    /// belongs to a cluster.
+    /// The id of this node's cluster, from the manifest. Zero until the node belongs to a cluster.
     pub(crate) cluster: ClusterId,
     /// The id of this node.
     pub(crate) node: NodeId,
@@ -68,8 +69,8 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) clock: S::Clock,
     /// The time of the current turn. All events of a turn see the same time.
     pub(crate) now_ns: u64,
-    /// The elapsed time that this shard has observed, without long pauses. Leaders derive the replicated clocks of
-    /// their groups from it.
+    /// The elapsed time, not counting long periods in which this shard did not run. Leaders advance the replicated
+    /// clocks of their groups by this time.
     pub(super) observed: ObservedTime,
     /// The timeouts that currently apply.
     pub(crate) timing: Timing,
@@ -78,7 +79,7 @@ pub(crate) struct ShardContext<S: Environment> {
 
     /// The groups that need periodic housekeeping.
     pub(super) housekeeping: HousekeepingQueue,
-    /// The pending work of membership changes: messages to send, and groups to visit on every tick.
+    /// The pending steps of membership changes: messages to send, and groups to visit on every tick.
     pub(crate) steps: PendingSteps,
     /// The connections to other nodes.
     pub(crate) peers: Peers,
@@ -86,7 +87,7 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) nodes: NodeStates,
     /// The groups that group 0 has created and deleted.
     pub(crate) inventory: GroupInventory,
-    /// The sessions that are attached to connections.
+    /// Records which client sessions are attached to which connections.
     pub(crate) attachments: Attachments,
     /// Encodes responses.
     pub(super) responses: Responses,
@@ -98,7 +99,7 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(super) workers: CheckpointWorkers,
     /// The background work on log entries that state machines retain as part of their state.
     pub(super) cleaner: Cleaner,
-    /// The checkpoints that are kept for backups.
+    /// The checkpoints (snapshots) that are retained for backups.
     pub(super) pins: Pins,
     /// Tracks the memory use of the process.
     pub(crate) memory: MemoryMonitor,
@@ -106,8 +107,8 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) rollback: DiskRollback,
     /// The cluster version and the machine versions that groups should use.
     pub(crate) versions: Rc<Versions>,
-    /// The placement policies, which determine the preferred leaders. They come from this node's replica of group 0,
-    /// and may lag with it.
+    /// The placement policies, which determine the preferred leaders. They come from this node's replica of group 0, so
+    /// they are outdated if that replica lags behind.
     pub(crate) policies: Arc<Policies>,
     /// The format number in the manifest, which determines the kinds of records that may be written to the log.
     pub(crate) format: ManifestFormat,
@@ -125,7 +126,7 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(super) budget: ApplyBudget,
     /// The queries whose responses are postponed to the end of the turn, or to the next tick.
     pub(crate) deferred: DeferredReads,
-    /// Messages for the log file of the process.
+    /// Messages for the operator, which go to the process's text log rather than the Raft log.
     pub(crate) notices: Notices,
     /// Collects events, such as changes of leaders and members, and turns them into lines for `notices`.
     pub(super) journal: Journal,
@@ -135,12 +136,12 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) meters: Meters,
     /// The first failure of the log in this turn. Such a failure stops the shard.
     pub(crate) log_failure: Option<StorageError>,
-    /// The reason why the shard cannot continue, until `take_shard_error` takes it.
+    /// The error that stops the shard. `fail` sets it, and `take_shard_error` takes it.
     shard_error: Option<ShardError>,
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Creates the shared parts when the shard starts.
+    /// Creates the context when the shard starts.
     pub(crate) fn new(
         facts: NodeFacts,
         manifest: &NodeManifest,
@@ -197,17 +198,17 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Returns the cluster version, as far as this shard knows it.
+    /// Returns the cluster version, as far as this shard knows it. The type `Rules` represents that version.
     pub(crate) fn rules(&self) -> Rules {
         self.versions.rules()
     }
 
-    /// Answers a request with an output.
+    /// Sends the response to a client's request that succeeded, with `output` as its body.
     pub(crate) fn answer(&mut self, to: Requester, head: ResponseHead, output: &[u8]) {
         self.responses.send_done(to, head, output, &mut self.outbox);
     }
 
-    /// Answers a request with a refusal.
+    /// Sends the response to a request that is refused.
     pub(crate) fn refuse(&mut self, to: Requester, head: ResponseHead, refusal: &Refusal) {
         self.meters.on_refused(refusal.code());
         self.responses
@@ -219,8 +220,9 @@ impl<S: Environment> ShardContext<S> {
         self.outbox.send_client(connection, frame);
     }
 
-    /// Attaches a session to the requester's connection, and sends the response. Refuses the request if the connection
-    /// has too many sessions. Sends nothing if the connection is closed.
+    /// Attaches a session to the requester's connection, and sends `attached` as the response, with the new
+    /// attachment's number filled in. Refuses the request if the connection has too many sessions. Sends nothing if the
+    /// connection is closed.
     pub(crate) fn attach(
         &mut self,
         to: Requester,
@@ -247,19 +249,21 @@ impl<S: Environment> ShardContext<S> {
         self.outbox.send_sibling(shard, message);
     }
 
-    /// Records a failed write to the log, which stops the shard. Nothing that depends on the write may happen after
-    /// such a failure.
+    /// If `written` is an error, records it as a failure of the log, which stops the shard. The caller must not do
+    /// anything that depends on a failed write.
     pub(crate) fn fail_on_error<T>(&mut self, written: Result<T, StorageError>) {
         if let Err(error) = written {
             self.log_failure.get_or_insert(error);
         }
     }
 
-    /// Appends a replica's *recollections* to the log. They record what the other members have promised, and so can
-    /// reveal a rollback of those members' disks.
+    /// Appends a replica's *recollections* to the log: its record of the terms and entries that the other members have
+    /// acknowledged. The record can reveal that a member's disk was rolled back.
     ///
-    /// Writes nothing and returns `false` if the log is short of space. Does the same until the format number in the
-    /// manifest has been raised, which locks out older binaries.
+    /// Writes nothing and returns `false` in two cases:
+    /// * The log is short of space.
+    /// * The manifest's format number does not allow such records yet. The number must be raised first, so that older
+    ///   binaries refuse to open the log.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
         let can_save =
             self.format.request(Rules::HEALING) && self.log.make_space(recollections.len());
@@ -275,7 +279,7 @@ impl<S: Environment> ShardContext<S> {
         self.peers.flush(&mut self.outbox);
     }
 
-    /// Answers a request of an operator.
+    /// Sends the answer to an operator's request. Returns `Refusal::BadRequest` if the answer cannot be encoded.
     pub(crate) fn send_answer<R: Request>(
         &mut self,
         to: Requester,
@@ -308,8 +312,8 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Stops the shard with `error`. If this is called before `Shard::end_turn` begins, that function sends and applies
-    /// nothing. Only the first error is kept.
+    /// Stops the shard with `error`. Only the first error is kept. If an error is recorded when `Shard::end_turn`
+    /// begins, the rest of the turn is skipped, so nothing more is sent or applied.
     pub(crate) fn fail(&mut self, error: ShardError) {
         self.shard_error.get_or_insert(error);
     }
@@ -324,8 +328,8 @@ impl<S: Environment> ShardContext<S> {
         self.shard_error.take()
     }
 
-    /// Returns whether this node is leaving the cluster. A leaving node accepts invitations to host a new replica only
-    /// for group 0.
+    /// Returns whether this node is leaving the cluster. A leaving node refuses to host new replicas, except of group
+    /// 0.
     pub(crate) fn is_leaving(&self) -> bool {
         self.nodes.state_of(self.node) == Some(NodeState::Leaving)
     }

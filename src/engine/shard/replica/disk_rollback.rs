@@ -4,23 +4,20 @@
 //! group could elect a leader that lacks committed entries. So the replica must be *fenced*: it stops voting until its
 //! leader readmits it.
 //!
-//! A rollback is detected when a peer proves that one replica has forgotten something. All replicas on the node share
-//! the disk, so the others are then fenced too. This protects groups whose own peers are down or remember nothing, and
-//! so could not have detected the rollback. For the same reason, replicas do not vote at startup until all shards have
-//! started, or until a timeout.
+//! **Detection.** A rollback is detected when a peer proves that one replica has forgotten something. All replicas on
+//! the node share the disk, so the others are then fenced too, on every *shard* (the event loop of one core). This
+//! protects groups whose own peers are down or remember nothing. The proof may arrive on any shard, so at startup,
+//! replicas do not vote until all shards have started or a timeout has passed.
 //!
-//! ```text
-//!   proof for one replica ──> all shards ──> fence the running replicas, and those that start after a repair
-//!                                       └──> fence the initial replicas that are created a second time
-//! ```
+//! **Lost replicas.** The rollback may also have erased a replica entirely. A group's initial replicas are created by
+//! an entry in the log of group 0, the cluster's metadata group. When the node applies that entry again, it creates an
+//! empty replica, although the erased one may have voted. Such a creation is *doubted*: the new replica starts fenced.
+//! At first all creations are doubted. Once the local replica of group 0 is readmitted, the doubt is limited to the
+//! entries that group 0 has at that time.
 //!
-//! The disk may also have lost a replica entirely. Each group's initial replicas are created by an entry in the log of
-//! group 0, the cluster's metadata group. When the node applies such an entry again, it creates an empty replica,
-//! although the lost one may have voted. So these creations are *doubted*, which means that the new replica starts
-//! fenced. The doubt extends to the index that group 0 has reached when its local replica is readmitted.
-//!
-//! A replica is not fenced if the other voters of its group are not a quorum, because they could never readmit it. That
-//! replica keeps its vote, and reports that the group may have lost entries.
+//! **Exceptions.** A replica is not fenced if the other voters of its group are not a quorum, because they could never
+//! readmit it. Nor is it fenced before its group has enabled rollback checks. Such a replica keeps its vote, and
+//! reports that the group may have lost entries.
 
 use crate::codes::Code;
 use crate::shard::parts::{Environment, Notice, SiblingPayload};
@@ -29,26 +26,26 @@ use margay_raft::{Replica, Standing};
 use margay_types::{GroupId, Index};
 use std::collections::BTreeSet;
 
-/// The number of ticks after this shard's start at which it stops waiting for the other shards to start. While it
-/// waits, its replicas do not vote.
+/// For how many ticks after its own start a shard waits for its *siblings*, the other shards of the node, to start.
+/// While it waits, its replicas do not vote.
 const SIBLINGS_WAIT_TICKS: u64 = 6_000;
 
-/// The value of `doubted_up_to` that doubts every creation. It applies until the local replica of group 0 has caught
-/// up.
+/// The value of `doubted_up_to` that doubts every creation. It applies until the local replica of group 0 is
+/// readmitted.
 const ALL_CREATIONS: Index = Index::new(u64::MAX);
 
 /// A shard's knowledge about a rollback of its node's disk.
 #[derive(Debug, Default)]
 pub(crate) struct DiskRollback {
     evidence: RollbackEvidence,
-    /// The index in group 0's log up to which this node may have created replicas before the rollback, and then lost
-    /// them.
+    /// Creations by the entries of group 0 up to this index are doubted. Zero if none are.
     doubted_up_to: Index,
     /// The groups whose replicas could not be fenced. A group stays here until an operator acknowledges the possible
     /// loss.
     unfenced: BTreeSet<GroupId>,
 }
 
+/// Whether a rollback is known, and whether this shard's replicas have been fenced for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum RollbackEvidence {
     #[default]
@@ -64,8 +61,9 @@ impl DiskRollback {
     /// Records that a replica of this shard was proven to have forgotten a vote or an entry. The other replicas are
     /// fenced at the end of this iteration of the event loop.
     ///
-    /// `was_intact` means that this replica was not fenced when the proof arrived. If a rollback is already known, such
-    /// a proof shows a further rollback, so the fencing is repeated. Other proofs are then ignored.
+    /// `was_intact` says that the replica was not fenced when the proof arrived. It matters only if a rollback is
+    /// already known. A proof against an unfenced replica then causes the fencing to be repeated, and any other proof
+    /// is ignored.
     pub(crate) fn on_rollback_detected(&mut self, was_intact: bool) {
         if self.evidence == RollbackEvidence::None || was_intact {
             self.evidence = RollbackEvidence::Local;
@@ -85,7 +83,8 @@ impl DiskRollback {
         )
     }
 
-    /// Sets the index in group 0's log up to which creations are doubted. Shard 0 determines this index for all shards.
+    /// Sets the index in group 0's log up to which creations are doubted. The shard that runs group 0 determines this
+    /// index for all shards.
     pub(crate) fn doubt_up_to(&mut self, index: Index) {
         self.doubted_up_to = index;
     }
@@ -103,7 +102,7 @@ impl DiskRollback {
     }
 }
 
-/// Fences the replicas of this shard, except those that take no part in their groups anyway. If this shard detected the
+/// Fences the replicas of this shard, except those that are set aside (quarantined). If this shard detected the
 /// rollback, also notifies the other shards.
 #[cold]
 pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
@@ -120,8 +119,8 @@ pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut Shard
     }
 }
 
-/// Fences a replica that starts late, after its repair, if the other replicas of this shard were fenced in the
-/// meantime.
+/// Called when a replica starts late, because its damaged log had to be repaired first. Fences the replica if the other
+/// replicas of this shard were fenced in the meantime.
 pub(crate) fn on_repaired<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     if context.rollback.evidence == RollbackEvidence::ActedOn {
         fence(group, context);
@@ -140,8 +139,8 @@ pub(crate) fn on_created<S: Environment>(
     }
 }
 
-/// Called when the shard starts. If the local replica of group 0 is still fenced from an earlier run of the process,
-/// lost replicas may yet be created again. So all creations are then doubted.
+/// Called when the shard starts. Doubts all creations if the local replica of group 0 is still fenced from an earlier
+/// run of the process. In that case, erased replicas may yet be created again.
 pub(crate) fn resume<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let system = groups.get(&GroupId::SYSTEM);
     if system.is_some_and(|it| it.replica.standing() == Standing::Fenced) {
@@ -149,8 +148,9 @@ pub(crate) fn resume<S: Environment>(groups: &Groups, context: &mut ShardContext
     }
 }
 
-/// Called periodically. Keeps the replicas from voting while other shards are still starting. Once the local replica of
-/// group 0 is readmitted and knows a leader, limits the doubt to the entries that group 0 has by then.
+/// Called periodically, for two purposes:
+/// * Keeps the replicas from voting while other shards are still starting.
+/// * Once the local replica of group 0 is readmitted and knows a leader, limits the doubt to group 0's current entries.
 pub(crate) fn maintain<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -173,11 +173,13 @@ pub(crate) fn maintain<S: Environment>(
     }
 }
 
+/// Sets the index up to which creations are doubted, on all shards of this node.
 fn doubt_creations<S: Environment>(context: &mut ShardContext<S>, up_to: Index) {
     context.rollback.doubt_up_to(up_to);
     context.notify_siblings(|| SiblingPayload::CreationsDoubted(up_to));
 }
 
+/// Fences the replica. If that is not possible, warns the operator that the group may have lost entries.
 fn fence<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     if !group.step(context, Replica::on_disk_rollback) {
         // The possible loss is also recorded durably, so that it is still reported after a restart.

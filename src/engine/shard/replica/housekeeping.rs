@@ -1,15 +1,15 @@
-//! Schedules the periodic work of groups, which no message triggers.
+//! Schedules the periodic work of Raft groups, which is work that no message triggers.
 //!
-//! A shard may have very many groups, and idle ones should cost nothing. So the shard keeps two lists of the groups
-//! that need a visit:
+//! A shard may have very many groups, and idle groups should cost nothing. So the shard keeps two lists of the groups
+//! that have work:
 //!
-//! * **By time**: a leader must refresh or expire the client sessions of its group, and append an entry when a timer of
-//!   its state machine is due. Each such group is listed with the time at which the first of these is due.
-//! * **At intervals**: a group with a [`Task`] that is due is visited every [`HOUSEKEEPING_TICKS`], until no task is
-//!   due. These visits also include the groups that keep the log from freeing a segment.
+//! * `by_time`: a leader must refresh or expire the client sessions of its group, and append an entry when a timer of
+//!   its state machine is due. Each such group is listed with the earliest of these due times.
+//! * `periodic`: a group is listed while one of its [`Task`]s is due. Every [`HOUSEKEEPING_TICKS`], the shard *visits*
+//!   each listed group, which means that it runs the group's tasks.
 //!
-//! Applying entries changes which work is due. So each time a group has had the chance to apply entries, the shard
-//! checks whether the group must be listed.
+//! Applying entries changes which work is due. So after each attempt to apply a group's entries, the shard checks
+//! whether the group must be listed.
 //!
 //! To add periodic work for a group, implement [`Task`] on the struct with the feature's state, and name that struct in
 //! `tasks!`. Work for the whole shard goes into `turn::housekeeping`.
@@ -46,7 +46,8 @@ pub(crate) trait Task {
 macro_rules! tasks {
     ($($task:ty),+ $(,)?) => {
         impl Group {
-            /// Returns whether a task is due, so that the group must be visited.
+            /// Returns whether a task is due, so that the group must be visited. Returns `false` for a replica that is
+            /// set aside (quarantined).
             fn has_due_task<S: Environment>(&self, context: &ShardContext<S>) -> bool {
                 ($(<$task>::is_due(self, context))||+) && !self.is_set_aside()
             }
@@ -80,15 +81,15 @@ tasks![
     OwnChain
 ];
 
-/// Records whether `schedule_visit` has listed the group since its last visit.
+/// Records whether `schedule_visit` has added the group to the `periodic` list since its last visit.
 #[derive(Debug, Default)]
 pub(crate) struct NextVisit {
     is_scheduled: bool,
 }
 
 impl Group {
-    /// Lists the group for the next periodic visit if a task is due. A group that is listed already is not checked
-    /// again, because the checks read many scattered fields.
+    /// Adds the group to the `periodic` list if a task is due. Does nothing if this function has already added it since
+    /// the last visit, because asking all tasks reads many scattered fields.
     pub(crate) fn schedule_visit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.next_visit.is_scheduled && self.has_due_task(context) {
             self.next_visit.is_scheduled = true;
@@ -100,13 +101,14 @@ impl Group {
 /// The due time of a group that has no work scheduled for its sessions or timers.
 pub(crate) const NEVER: u64 = u64::MAX;
 
-/// The two lists of groups that need a visit.
+/// The two lists of groups that have work.
 ///
 /// Due times are in *observed time*: the time that the shard has been running, not counting long pauses of the process.
 #[derive(Debug, Default)]
 pub(crate) struct HousekeepingQueue {
     /// The groups with work for their sessions or timers, ordered by its due time.
     by_time: BTreeSet<(u64, GroupId)>,
+    /// The groups whose tasks run at the next visit.
     periodic: BTreeSet<GroupId>,
 }
 
@@ -129,7 +131,7 @@ impl HousekeepingQueue {
         due
     }
 
-    /// Adds a group that must be visited at intervals.
+    /// Adds a group to the `periodic` list.
     pub(crate) fn add(&mut self, group: GroupId) {
         self.periodic.insert(group);
     }
@@ -141,20 +143,19 @@ impl HousekeepingQueue {
         self.periodic.remove(&group);
     }
 
-    /// Returns whether a group is listed for visits at intervals.
+    /// Returns whether a group is in the `periodic` list.
     pub(crate) fn contains(&self, group: GroupId) -> bool {
         self.periodic.contains(&group)
     }
 
-    /// Removes and returns all groups that are listed for visits at intervals. The caller adds those again that have
-    /// work left.
+    /// Empties the `periodic` list, and returns its groups. The caller must add a group again if it has work left.
     pub(crate) fn take_periodic(&mut self) -> BTreeSet<GroupId> {
         std::mem::take(&mut self.periodic)
     }
 }
 
-/// Runs the tasks of all groups that are listed for visits at intervals, and also of the groups in `holders`. Those are
-/// the groups whose entries prevent the shard's log from freeing a segment.
+/// Runs the tasks of the groups in the `periodic` list, and of the groups in `holders`. The latter are the groups whose
+/// entries prevent the shard's log from freeing a segment.
 pub(crate) fn visit<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

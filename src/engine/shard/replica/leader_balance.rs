@@ -1,23 +1,18 @@
-//! Moves the leadership of each group to its *preferred leader*, so that the leaders of many groups are spread evenly
-//! over nodes and shards.
+//! Moves the leadership of each Raft group to its *preferred leader*, so that the leaders of many groups are spread
+//! evenly over nodes and shards.
 //!
 //! * By default, a formula picks the preferred leader. It depends only on the group's id, its voters and the number of
 //!   shards on their nodes, so that the members compute the same result.
-//! * The formula spreads leaders evenly only while groups have their initial members. After replicas have moved,
-//!   `group rebalance` stores explicit choices in group 0, the metadata group. Such a choice applies while the chosen
-//!   node has a voter of the group.
+//! * The formula spreads leaders evenly only while groups have their initial members. After replicas have moved, the
+//!   operator's command `group rebalance` stores explicit choices in group 0, the metadata group. Such a choice applies
+//!   while the chosen node has a voter of the group.
 //! * In the first election of a group, the preferred leader campaigns first (`Replica::set_preferred_leader`).
-//! * Any voter can win later elections. Such a leader hands over to the preferred leader once the group has been stable
-//!   for a while:
+//! * Any voter can win a later election. It then waits, by default for 30 s, and transfers leadership to the preferred
+//!   leader. The wait starts again if the preferred leader restarts. Each transfer doubles the next wait, in case the
+//!   transfer fails or leadership soon returns.
 //!
-//! ```text
-//!   elected, or the preferred leader restarts     the wait is over        a shard hands over one group at a time
-//!        ├─────────────────── 30 s ────────────────────┤ · · · · · · · · · ├ transfer
-//!        └─ if leadership soon returns, the next wait is twice as long, and so on
-//! ```
-//!
-//! A transfer costs the group a new term, and a short time in which it accepts no proposals. So no transfer is started
-//! in these cases:
+//! A transfer costs the group a new term, and a short time in which it accepts no proposals. So no transfer to the
+//! preferred leader is started in these cases:
 //!
 //! * This node is stopping, or a backup has paused the group.
 //! * The group's configuration is joint, or not committed yet.
@@ -37,11 +32,12 @@ use margay_wire::admin::{GroupTransfer, Intent, Transferred};
 use margay_wire::refusal::Refusal;
 use std::sync::Arc;
 
-/// For this many ticks, a new leader may not know yet which members are still loading their state or replaying the log.
-/// Such members send two progress reports within this time.
+/// How long a leader counts as new. A new leader may not know yet which members are still loading their state or
+/// replaying the log. This time is long enough for each such member to send two progress reports.
 const REPORTS_WAIT_TICKS: u64 = 100;
 
-/// Tracks how long a replica has led in place of the preferred leader, and how long it must wait before it hands over.
+/// Tracks how long a replica has been the leader, and how long it must wait before it hands over to the preferred
+/// leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tenure {
     elected_tick: u64,
@@ -58,8 +54,8 @@ pub(crate) struct Tenure {
 impl Tenure {
     /// Starts the wait. Called when this replica becomes leader.
     ///
-    /// The wait is reset to its initial length, unless this replica handed over only recently. In that case the
-    /// preferred leader failed to keep the leadership, so the wait stays doubled.
+    /// Resets the wait to its initial length, `delay_ticks`, unless this replica handed over recently. In that case the
+    /// preferred leader failed to keep the leadership, so the longer wait stays in force.
     pub(crate) fn begin(&mut self, tick: u64, delay_ticks: u64) {
         let soon = 2 * self.wait_ticks(delay_ticks);
         if self
@@ -85,6 +81,7 @@ impl Tenure {
         self.doublings = (self.doublings + 1).min(REBALANCE_DOUBLINGS_MAX);
     }
 
+    /// Returns the length of the current wait, given its initial length `delay_ticks`.
     fn wait_ticks(&self, delay_ticks: u64) -> u64 {
         delay_ticks << self.doublings
     }
@@ -94,6 +91,7 @@ impl Tenure {
         tick - self.elected_tick < REPORTS_WAIT_TICKS
     }
 
+    /// Returns whether this leader has waited long enough to hand over. Always `false` if an operator has chosen it.
     pub(crate) fn is_wait_over(&self, tick: u64, delay_ticks: u64) -> bool {
         !self.is_chosen && tick - self.since_tick >= self.wait_ticks(delay_ticks)
     }
@@ -102,10 +100,12 @@ impl Tenure {
 /// Returns the position of the preferred leader in a group's list of voters. Each voter's node has `shard_count`
 /// shards.
 ///
-/// The group's rank among the groups of its shard is `id / shard_count`. The position is the digit sum of that rank in
-/// base `voter_count`, plus the shard's number, modulo `voter_count`. The digit sum spreads leaders evenly even if the
-/// voters themselves were chosen by the group's id. Adding the shard's number makes each shard begin with a different
-/// voter.
+/// The group runs on shard `id % shard_count`, and `id / shard_count` is its rank among the groups of that shard. The
+/// position is `(digit_sum + shard) % voter_count`, where:
+///
+/// * `digit_sum` is the sum of the digits of the rank in base `voter_count`. Unlike the plain rank, it spreads leaders
+///   evenly even if the voters were also chosen by the group's id.
+/// * `shard` is the shard's number. It makes neighbouring shards begin with different voters.
 pub(crate) fn preferred_position(group: GroupId, voter_count: usize, shard_count: usize) -> usize {
     let id = usize::try_from(group.number()).expect("32 bits fit");
     let (mut remaining, mut sum) = (id / shard_count, id % shard_count);
@@ -116,10 +116,12 @@ pub(crate) fn preferred_position(group: GroupId, voter_count: usize, shard_count
     sum % voter_count.max(1)
 }
 
-/// Returns the number of shards per node, if it is the same for all voters, and otherwise 1.
+/// Returns the `shard_count` for `preferred_position`. `counts` has the number of shards on each voter's node. The
+/// result is that number if it is the same for all voters, and otherwise 1.
 ///
-/// Also returns 1 while the group's version (`rules`) allows older binaries to take part. All members must compute the
-/// same preferred leader, because two replicas that prefer each other would hand leadership back and forth forever.
+/// The result is also 1 if the group's version (`rules`) is older than `Rules::TRUST`, because older binaries may then
+/// be members. All members must compute the same preferred leader: two replicas that prefer each other would hand
+/// leadership back and forth forever.
 pub(crate) fn common_shard_count(rules: Rules, mut counts: impl Iterator<Item = usize>) -> usize {
     let first = counts.next().filter(|_| rules >= Rules::TRUST).unwrap_or(1);
     if counts.all(|it| it == first) {
@@ -134,8 +136,8 @@ fn preferred_among(group: GroupId, voters: &[Member], shard_count: usize) -> Opt
     preferred.map(|member| member.number)
 }
 
-/// Distributes the placement policies to all shards of this node, if they have changed. Called after group 0 has
-/// applied entries.
+/// Reads the placement policies, which include the explicit choices of preferred leaders, from group 0. If they have
+/// changed, distributes them to all shards of this node. Called after group 0 has applied entries.
 pub(crate) fn refresh_policies<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let query = PoliciesRead(context.policies.changed);
     if let Some(system) = groups.get(&GroupId::SYSTEM)
@@ -150,6 +152,9 @@ pub(crate) fn refresh_policies<S: Environment>(groups: &Groups, context: &mut Sh
 impl Group {
     /// Handles an operator's request to transfer the leadership of this group to a given node. Clients must retry their
     /// commands during a transfer, so the transfer begins only when that node has nearly the whole log.
+    ///
+    /// The operator gets `NotReady` even if the transfer begins, and repeats the request until the new leader answers
+    /// `Done`.
     pub(crate) fn on_transfer_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -172,6 +177,8 @@ impl Group {
         if member.silent >= leader.replica.election_timeout() {
             return Ok(Transferred::Silent);
         }
+        // A fenced member is excluded from quorums. `applies` is known only after the member's first response, which
+        // also sets `sticky_ticks`.
         if member.is_fenced || (member.sticky_ticks.is_some() && !member.applies) {
             return Ok(Transferred::Unfit);
         }
@@ -239,6 +246,7 @@ impl Group {
             context.peers.has_space(node, self.id()) == Some(false)
                 || context.nodes.is_shedding(node)
         });
+        // Treat the member as unresponsive after 40% of an election timeout.
         if member.silent.number() >= self.replica.election_timeout().number() * 2 / 5
             || !self.can_serve(&member, context.now_ns)
             || member.is_fenced
@@ -275,7 +283,8 @@ impl Default for Balancer {
 }
 
 impl Balancer {
-    /// Every [`REBALANCE_PAUSE_TICKS`], hands over at most one group that this shard leads to its preferred leader.
+    /// Hands over at most one of this shard's groups to its preferred leader. Acts only once every
+    /// [`REBALANCE_PAUSE_TICKS`].
     pub(crate) fn balance<S: Environment>(
         &mut self,
         groups: &mut Groups,

@@ -1,7 +1,8 @@
 //! Submits the log's writes to the disk, at the pace that the node's settings allow.
 //!
-//! The records of all groups of a shard are collected in one *open batch*. If the settings limit the rate of writes,
-//! the `WritePacer` may hold that batch back for a short time.
+//! The records of all Raft groups of a shard are collected in one *open batch*. If the settings limit the rate of
+//! writes, `write_pacer` may hold that batch back for a short time. "The pacer" in this file means `write_pacer`. The
+//! context's field `pacer` is something else: it paces replicas that catch up.
 
 use crate::limits::{TICK_NS, WRITE_HOLD_NS_MAX};
 use crate::shard::parts::write_pacer::WriteDecision;
@@ -26,6 +27,7 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
+    /// Submits the ready batches if the pacer allows it. Otherwise schedules a wake-up if the pacer asks for one.
     #[inline(never)]
     fn submit_paced(&mut self) {
         let (hold_ns_max, now_ns) = (self.hold_ns_max(), self.now_ns);
@@ -43,14 +45,16 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Called on each tick. Lets an idle log write a record which states that the earlier batches are durable. Recovery
-    /// can then distinguish damage in those batches from an interrupted write.
+    /// Lets an idle log write a record that marks the earlier batches as durable. After a crash, recovery can then
+    /// distinguish damage in those batches from an interrupted write. Called on each tick.
     pub(super) fn write_if_idle(&mut self) {
         if self.write_pacer.is_idle(self.hold_ns_max(), self.now_ns) {
             self.write_counted(|log| log.on_idle(Duration::from_nanos(TICK_NS)));
         }
     }
 
+    /// Calls `write` on the log. If that submitted any bytes and pacing is on, reports them to the pacer, and records
+    /// the pacer's delay in the metrics.
     fn write_counted(&mut self, write: fn(&mut Log<S::Disk>) -> Result<(), StorageError>) {
         let before_bytes = self.log.written_bytes();
         let written = write(&mut self.log);
@@ -72,8 +76,8 @@ impl<S: Environment> ShardContext<S> {
         self.write_pacer.hurry(self.log.newest());
     }
 
-    /// Records the time at which a sampled entry was applied, for the metrics that show where commands spend their
-    /// time.
+    /// Records the time at which a sampled entry was applied. Some entries are sampled for the metrics that break down
+    /// the latency of commands.
     #[cold]
     pub(super) fn on_sample_applied(&mut self, entry: (GroupId, Index)) {
         let held_since_ns = self.write_pacer.held_since_ns();
@@ -83,14 +87,15 @@ impl<S: Environment> ShardContext<S> {
             .on_applied(entry, held_since_ns, now_ns);
     }
 
-    /// Returns the longest time for which the pacer may hold a batch back.
+    /// Returns the longest time for which the pacer may hold a batch back. It is at most a third of the shortest
+    /// election timeout.
     fn hold_ns_max(&self) -> u64 {
         let election_ticks = self.timing.options().election_ticks_min.number();
         WRITE_HOLD_NS_MAX.min(u64::from(election_ticks) * TICK_NS / 3)
     }
 
-    /// Wakes the shard after `pause`, by queueing `done` as the result of a background task. The pause may be shorter
-    /// than a tick.
+    /// Wakes the shard after `pause`, which may be shorter than a tick. The shard receives `done` in `cold`, its inbox
+    /// for the results of background tasks.
     pub(super) fn wake_after(&self, pause: Duration, done: ColdResult<S::Disk>) {
         let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
         self.log.disk().spawn(Box::pin(async move {

@@ -1,18 +1,23 @@
-//! Runs the replicas of a shard: connects each group's Raft core to its state machine, the log and the network.
+//! Runs the replicas of a shard (one thread of the server). Connects each group's Raft core to its state machine, the
+//! log and the network.
 //!
 //! `group` has the main path of commands, queries and events. `context` has the state that all replicas of the shard
 //! share. Each of the other modules handles one feature:
 //!
 //! | module | what it decides |
 //! | --- | --- |
-//! | `schedule`, `housekeeping`, `cold` | which group runs next, gets a periodic visit, or may read from disk |
+//! | `schedule` | which group runs next |
+//! | `housekeeping` | which groups get their periodic work done |
+//! | `cold` | which group may read from disk in the background |
 //! | `checkpoint` | when a snapshot is written, which entries can be dropped, and how a member receives a state |
-//! | `cleaning` | when entries that are part of a machine's state are reclaimed, moved or read back |
+//! | `cleaning` | when log entries that a machine keeps as part of its state are reclaimed, moved or read back |
 //! | `catch_up` | how fast entries are sent to a follower that is far behind |
 //! | `members` | how a leader changes the members of its group |
 //! | `pressure` | what replicas do when disk space or memory is short |
-//! | `quiescence`, `leader_balance` | when an idle group stops its heartbeats, and which member should lead |
-//! | `versions`, `shapes` | when a group upgrades its versions, and the record of its machine's types |
+//! | `quiescence` | when an idle group stops its heartbeats |
+//! | `leader_balance` | which member should lead |
+//! | `versions` | when a group moves to newer versions after an upgrade |
+//! | `shapes` | which description of its machine's serialised types a group records |
 //! | `divergence` | which machines stop when replicas compute different results |
 //! | `disk_rollback` | which replicas stop voting after the node's disk was rolled back |
 //! | `history` | what happens when the committed logs of members differ, or entries are lost |
@@ -26,8 +31,9 @@
 //!
 //! * A group changes only within a *turn*, an iteration of the shard's event loop. Background tasks only queue their
 //!   results (`cold`).
-//! * Between turns, every effect that a Raft core has returned has been executed, and the ready list agrees with the
-//!   groups' own flags (`schedule::check_invariants`).
+//! * Between turns, no effect (an action that a Raft core has requested) is left unexecuted.
+//! * Between turns, the shard's list of groups with pending work agrees with the flags in those groups
+//!   (`schedule::check_invariants`).
 //!
 //! The features and `group` call each other. For example, applying an entry can start a checkpoint, and installing a
 //! checkpoint calls the Raft core.

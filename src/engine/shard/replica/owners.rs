@@ -1,8 +1,8 @@
-//! Restricts each client session to its owner: the principal (the identity in a TLS certificate) that the session
-//! belongs to.
+//! Restricts each client session to the *principal* that owns it. A principal is the identity in a client's TLS
+//! certificate.
 //!
-//! A connection without TLS has no principal. It may use any session, as long as the node accepts such connections.
-//! This is needed because a client may switch between both kinds of connection while its cluster changes its TLS mode.
+//! A connection without TLS has no principal. As long as the node accepts such connections, they may use any session.
+//! This lets a client switch between TLS and plain connections while its cluster changes its TLS mode.
 
 use crate::codes::Code;
 use crate::limits::SESSIONS_RESERVED_DIVISOR;
@@ -16,9 +16,11 @@ use margay_wire::refusal::Refusal;
 use zerocopy::IntoBytes;
 
 impl Group {
-    /// Checks that the principal of `connection` may use the session of `client`. Returns the principal if it should
-    /// become the owner, because the session has no owner or is not open yet. Checks nothing if the connection has no
-    /// principal, or the group's version does not support owners.
+    /// Checks that the principal of `connection` may use the session of `client`.
+    ///
+    /// Returns the principal if it should become the owner, because the session has no owner or is not open yet.
+    /// Returns `None` if the principal already owns the session. Also returns `None`, without any check, if the
+    /// connection has no principal or the group's version (`rules`) does not support owners.
     ///
     /// # Errors
     /// Fails if another principal owns the session, or if this replica has not yet applied an entry of the current
@@ -59,7 +61,8 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Refuses a new session if `owner` has reached the limit of sessions per principal in this group.
+    /// Refuses a new session if `owner` already has its quota of sessions in this group. The quota is the group's limit
+    /// of sessions, minus a part that is reserved for other principals.
     pub(crate) fn check_session_quota(
         &self,
         client: ClientId,
@@ -75,8 +78,10 @@ impl Leader<'_> {
         }
     }
 
-    /// Returns whether `session` belongs to a principal other than the requester's. Two principals may open a session
-    /// with the same client id before either request is applied. The first of them then owns the session.
+    /// Returns whether `session` belongs to a principal other than the requester's.
+    ///
+    /// This can happen even after `check_owner` has passed. Two principals may ask to open a session with the same
+    /// client id before either request is applied. The first of them then owns the session.
     pub(crate) fn is_owned_by_other<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -88,7 +93,8 @@ impl Leader<'_> {
         both.is_some_and(|(requester, owner)| requester != owner)
     }
 
-    /// Appends the entry that makes `owner` the owner of the session of `client`.
+    /// Appends the entry that makes `owner` the owner of the session of `client`. Such an entry has no kind of its own.
+    /// It is encoded as a special `Expire` entry, which expires nothing.
     pub(crate) fn append_ownership<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

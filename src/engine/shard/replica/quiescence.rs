@@ -1,17 +1,17 @@
-//! Lets idle groups *quiesce*, which means that they stop sending Raft heartbeats.
+//! Lets idle Raft groups *quiesce*, which means that they stop sending Raft heartbeats.
 //!
-//! With many groups, heartbeats alone would keep a shard busy. So two shards exchange one *shard heartbeat*, which
-//! replaces the heartbeats of all their quiescent groups.
+//! With many groups, heartbeats alone would keep a shard busy. So two shards on different nodes exchange one *shard
+//! heartbeat* per heartbeat interval. It replaces the heartbeats of all their quiescent groups.
 //!
-//! ```text
-//!   leader    no append for a second, all members up to date ── Rest ──> followers check the same, and quiesce
-//!   shards    exchange one shard heartbeat per heartbeat interval, for all their quiescent groups
-//!   waking    on any input, or when the shard heartbeats time out (after at least three missed ones);
-//!             the last shard heartbeat then counts as the last message of the group
-//! ```
+//! 1. A leader quiesces if it has appended nothing for a second, and its members are up to date. It announces this with
+//!    the message `RestSays::Rest`.
+//! 2. Each follower checks that it has the leader's log and no pending work. It then quiesces too, or else replies
+//!    `RestSays::Wake`.
+//! 3. A replica wakes on any input, or when the shard heartbeats time out, which takes at least three missed
+//!    heartbeats. It treats the last shard heartbeat as the last message of the group.
 //!
-//! Safety does not depend on this. A replica that is quiescent by mistake only notices changes late; see
-//! `src/raft/leadership/quiescence.rs`. So if a message is lost, or two messages cross, the delay is at most the
+//! Raft's safety does not depend on quiescence. A replica that is quiescent by mistake only notices changes late; see
+//! `src/raft/leadership/quiescence.rs`. If a `Rest` or `Wake` is lost, or two of them cross, that delay is at most the
 //! timeout for shard heartbeats.
 
 use crate::limits::QUIESCE_AFTER_TICKS;
@@ -26,7 +26,8 @@ use margay_wire::peer::{RestSays, RestWord, rest};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Quiescence {
     is_quiescent: bool,
-    /// The index of the last entry, and the tick at which that entry was first seen to be the last.
+    /// The index of the last entry, and the tick since which nothing is known to have been appended. Waking also resets
+    /// the tick.
     idle_since: (Index, u64),
 }
 
@@ -37,8 +38,8 @@ impl Quiescence {
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Registers that `group` relies on the shard heartbeats of `nodes`, if all of them sent one recently. Returns
-    /// whether they did.
+    /// If each of `nodes` has sent a shard heartbeat recently, registers that `group` relies on those heartbeats, and
+    /// returns `true`.
     fn try_rely_on(&mut self, nodes: &[NodeId], group: GroupId) -> bool {
         let silence_ticks = self.timing.quiescence_timeout_ticks();
         let since_tick = (self.alarms.tick() + 1).saturating_sub(silence_ticks);
@@ -47,7 +48,7 @@ impl<S: Environment> ShardContext<S> {
 }
 
 impl Group {
-    /// Lets the group quiesce if the conditions are met. Called instead of sending a heartbeat that is due. Returns
+    /// Lets the group quiesce if the conditions are met. Called when a heartbeat is due, before it is sent. Returns
     /// whether the group is now quiescent.
     pub(crate) fn try_quiesce<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         let (tick, last) = (context.alarms.tick(), self.replica.last_index());
@@ -61,9 +62,8 @@ impl Group {
         }
         let nodes: Vec<NodeId> = self.relied_on().map(|(_, node)| node).collect();
         let group = self.id();
-        // A group may quiesce without a passive (non-voting) member that does not respond, but only if that member's
-        // node is disconnected. The reconnection then wakes the group. If the node were still connected, nothing would
-        // wake the group for that member.
+        // A silent passive (non-voting) member prevents quiescence while its node is connected, because nothing would
+        // wake the group for that member later. If the node is disconnected, its reconnection wakes the group.
         let is_missed = |it: Member| {
             self.replica.is_absent_passive(it.number) && context.peers.is_up(it.node, group)
         };
@@ -86,7 +86,7 @@ impl Group {
     }
 
     /// Returns the members whose shard heartbeats stand in for their Raft messages. A leader relies on all other
-    /// members, except passive ones that do not respond. A follower relies on its leader.
+    /// members, except passive members that do not respond. A follower relies on its leader.
     fn relied_on(&self) -> impl Iterator<Item = (ReplicaNumber, NodeId)> {
         let (own, leader) = (self.replica.number(), self.replica.leader());
         let members = self.replica.configuration().members();
@@ -97,6 +97,7 @@ impl Group {
         others.map(|member| (member.number, member.node))
     }
 
+    /// Sends `Rest` or `Wake` to each member that this replica relies on.
     fn send_quiescence<S: Environment>(&self, context: &mut ShardContext<S>, kind: RestSays) {
         for (to, node) in self.relied_on() {
             self.send_quiescence_to(context, to, node, kind);
@@ -121,8 +122,11 @@ impl Group {
             .send_quiescence(node, message, &mut context.outbox);
     }
 
-    /// Ends quiescence, because of an input or missed shard heartbeats. The replica continues as if the last shard
-    /// heartbeat had been a message from each member that it relies on.
+    /// Ends quiescence. The replica continues as if the last shard heartbeat had been a message from each member that
+    /// it relies on.
+    ///
+    /// `advance_ticks` calls this function for a quiescent group, so the other functions here wake a group with
+    /// `advance_ticks`.
     pub(crate) fn wake<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (tick, group) = (context.alarms.tick(), self.id());
         let heard = self.relied_on();
@@ -135,8 +139,7 @@ impl Group {
         };
         self.replica.on_quiescence_ended();
         self.send_quiescence(context, RestSays::Wake);
-        // When the group sends, at the end of this iteration of the event loop, it also sets the alarm for its next
-        // Raft timeout.
+        // Schedule a send, because sending also sets the alarm for the group's next Raft timeout.
         self.schedule_send(context);
     }
 
@@ -162,7 +165,7 @@ impl Group {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();
         } else {
-            // Reply to the sender directly, because this replica may know no leader.
+            // Reply to the sender directly. `send_quiescence` would reach no member if this replica knows no leader.
             self.send_quiescence_to(context, from, node, RestSays::Wake);
         }
     }
@@ -206,7 +209,8 @@ pub(crate) fn wake_groups_with<S: Environment>(
     }
 }
 
-/// Handles a peer's shard heartbeat, which may also carry requests to quiesce or wake individual groups.
+/// Handles a peer's shard heartbeat. Its body may also carry `Rest` and `Wake` messages for individual groups, which
+/// `rest` decodes.
 pub(crate) fn on_shard_heartbeat<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

@@ -1,4 +1,4 @@
-//! Answers the questions that the upper layers of a shard have about a replica, for example for health reports.
+//! Provides facts about a replica to the upper layers of a shard, for example for health reports.
 
 use crate::codes::Code;
 use crate::shard::parts::Notice;
@@ -9,11 +9,13 @@ use margay_wire::admin::system::SystemQuery;
 use margay_wire::refusal::Refusal;
 
 impl Group {
-    /// Returns whether this replica has applied all entries that it knows its current leader to have committed.
+    /// Returns whether this replica has applied an entry of the current term, and all entries that it knows to be
+    /// committed. Returns `false` if it knows no leader.
     pub(crate) fn has_caught_up(&self) -> bool {
         let (replica, host) = (&self.replica, &self.machine.host);
         let leader_commit = (!replica.is_leader()).then(|| self.leader_commit());
-        // Until the leader's first heartbeat arrives, a follower does not know how far behind it is.
+        // A follower's `leader_commit` is zero until the leader's first heartbeat arrives. Until then, the follower
+        // does not know how far behind it is.
         replica.leader().is_some()
             && leader_commit != Some(Index::ZERO)
             && host.term() == replica.term()
@@ -38,8 +40,8 @@ impl Group {
             .map_err(|_| Refusal::StoppedMachine)
     }
 
-    /// Returns the oldest machine version that applied any of the log entries which the machine keeps as part of its
-    /// state. The entries that the newest checkpoint refers to count too, because a restart loads them.
+    /// Returns the oldest machine version that applied any *live* entry. A live entry is a log entry that the machine
+    /// keeps as part of its state. The live entries of the newest checkpoint count too, because a restart loads them.
     pub(crate) fn oldest_live_version(&self) -> Option<u32> {
         let sets = self.machine.host.live().into_iter();
         let sets = sets.chain([self.kept.live_at_checkpoint()]);
@@ -57,9 +59,10 @@ impl Group {
         })
     }
 
-    /// Returns a warning for operators if this replica does not count towards quorums, because it may have forgotten
-    /// votes or entries, or because its log has diverged.
+    /// Returns a warning for operators if this replica does not count towards quorums. That happens if it may have
+    /// forgotten votes or entries, or if its log has diverged.
     pub(crate) fn standing_notice(&self) -> Option<Notice> {
+        // Find the node that has supplied the evidence against this replica, if any.
         let by = self
             .replica
             .evidence()

@@ -1,6 +1,7 @@
-//! Shares each *turn* (iteration of the shard's event loop) among the groups that have work.
+//! Shares each *turn* (iteration of the shard's event loop) among the Raft groups that have work.
 //!
-//! The functions here are the steps of a turn. `turn::shard` determines their order.
+//! The functions here are the steps of a turn. `turn::shard` determines their order. Each turn has a *budget*, which
+//! limits how much applying of entries it may do.
 
 use crate::limits::GROUPS_AT_ONCE;
 use crate::shard::parts::{Clock, Environment};
@@ -10,9 +11,11 @@ use crate::shard::replica::{ColdResult, Group, Groups, ShardContext, catch_up, q
 use crate::storage::Sequence;
 use margay_types::GroupId;
 
-/// Called when a read of entries from disk has finished. Such reads are limited to a number of *slots*. Frees that
-/// read's slot, and offers the free slots to waiting reads: first to those for local machines, then to those for
-/// followers.
+/// Called when a read of log entries from disk has finished. Each such read occupies one of a limited number of
+/// *slots*.
+///
+/// Frees the finished read's slot. Then offers the free slots first to groups that need entries to apply, and next to
+/// leaders that need entries for their followers.
 pub(crate) fn give_load_slots<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     for id in context.loads.end() {
         if let Some(group) = groups.get_mut(&id) {
@@ -22,11 +25,11 @@ pub(crate) fn give_load_slots<S: Environment>(groups: &mut Groups, context: &mut
     catch_up::give_slots_to_followers(groups, context);
 }
 
-/// Lets the machines apply committed entries, until the budget of this turn is spent. Returns whether group 0 (the
-/// metadata group) was served.
+/// Lets the state machines apply committed entries, until the budget of this turn is spent. Returns whether group 0
+/// (the metadata group) was among the groups that were served.
 ///
-/// The budget keeps applying from delaying heartbeats. Groups that were not served come first in the next turn, so that
-/// no group starves.
+/// Without the budget, applying could delay heartbeats. Groups that were not served come first in the next turn, so
+/// that no group starves.
 pub(crate) fn apply_groups<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -45,6 +48,7 @@ pub(crate) fn apply_groups<S: Environment>(
         if let Some(group) = groups.get_mut(id) {
             group.clear_apply_flag();
             group.apply_committed(context);
+            // Continue the checkpoint that the group is writing, if any.
             group.write_next_piece(context);
             group.schedule_housekeeping(context);
         }
@@ -72,9 +76,14 @@ pub(crate) fn flush_groups<S: Environment>(groups: &mut Groups, context: &mut Sh
     context.ready_list.recycle(to_send);
 }
 
-/// Does the work of one tick. It checks memory, advances the Raft cores whose timeouts are due, sends shard heartbeats,
-/// and retries blocked queries. It then handles the sessions and the machine timers that are due, and lets an idle log
-/// write.
+/// Does the work of one tick, in this order:
+///
+/// 1. Checks the memory use.
+/// 2. Advances the Raft cores whose timeouts are due.
+/// 3. Sends the heartbeats between shards, which stand in for those of idle groups.
+/// 4. Schedules a retry of blocked queries.
+/// 5. Handles the sessions and the machine timers that are due.
+/// 6. Lets an idle log write a record that marks its earlier writes as durable.
 pub(crate) fn tick<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -100,7 +109,8 @@ pub(crate) fn tick<S: Environment>(
     context.write_if_idle();
 }
 
-/// Sends and applies early, before the end of the turn, if many groups are waiting. Returns whether group 0 was served.
+/// Sends messages and applies entries before the end of the turn, if many groups are waiting to do so. Returns whether
+/// group 0 was among the groups that were given the chance to apply.
 #[inline]
 pub(crate) fn serve_if_many<S: Environment>(
     groups: &mut Groups,
@@ -141,11 +151,10 @@ impl<S: Environment> ShardContext<S> {
         self.budget.renew();
     }
 
-    /// Takes the next result of a background task. Returns `None` if there is none, or if the budget for applying is
-    /// spent.
+    /// Takes the next result of a background (*cold*) task. Returns `None` if there is none, or if the budget is spent.
     ///
-    /// Whenever it returns `None`, it also renews the budget. So entries that were read from disk cannot use up the
-    /// budget of the groups whose entries are in memory.
+    /// Handling a result may spend the budget, by applying entries that were read from disk. So the budget is renewed
+    /// whenever this returns `None`. The groups whose entries are in memory then have a full budget.
     pub(crate) fn next_cold_result(&mut self) -> Option<ColdResult<S::Disk>> {
         if !self.budget.is_spent()
             && let Some(done) = self.cold.take()
@@ -156,8 +165,8 @@ impl<S: Environment> ShardContext<S> {
         None
     }
 
-    /// Updates the pacer of catch-ups and the metrics after a write of the log has completed. Returns the last durable
-    /// batch.
+    /// Called when a write of the log has completed. Updates the metrics, and the pacer that limits how fast lagging
+    /// followers are sent entries. Returns the sequence number of the last durable batch.
     pub(crate) fn on_write_completed(&mut self) -> Sequence {
         let durable = self.log.durable();
         self.pacer.on_write_completed(durable, self.now_ns);

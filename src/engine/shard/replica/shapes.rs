@@ -1,16 +1,17 @@
 //! Tracks which shapes of state machines are in force. A *shape* describes the types that a machine serialises.
 //!
-//! A group records the shape of its machine, so that it can refuse a binary that would misread the stored bytes. When a
-//! new binary extends the types, the group must record the new shape before it accepts commands that use the
+//! A Raft group records the shape of its machine, so that it can refuse a binary that would misread the stored bytes.
+//! When a new binary extends the types, the group must record the new shape before it accepts commands that use the
 //! extensions.
 //!
 //! A shape is *in force* once group 0, the cluster's metadata group, has stored its fingerprint. That happens in two
 //! cases:
 //!
-//! * The machine's first keyspace is created, and the cluster's version is at least `Rules::TRUST`.
+//! * The first keyspace that uses the machine is created, and the cluster's version is at least `Rules::TRUST`.
 //! * An operator finalizes an upgrade, after all nodes have reported the same shape.
 //!
-//! If the shape in a leader's binary is in force and newer than the group's, the leader appends it to the group's log.
+//! A leader appends its binary's shape to the group's log if that shape is in force, and is newer than the shape that
+//! the group has recorded.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
@@ -18,8 +19,8 @@ use margay_machine::Registry;
 use margay_wire::admin::MachineTypes;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Returns the fingerprint of the shape that `machine` has in this binary. Returns `None` if the shape is unknown, or
-/// if its size does not allow a group to record it.
+/// Returns the fingerprint of the shape that `machine` has in this binary. Returns `None` if the shape is unknown,
+/// empty, or too large for a group to record.
 pub(crate) fn fingerprint(registry: &Registry, machine: &str) -> Option<String> {
     let types = registry
         .types(machine)
@@ -30,12 +31,13 @@ pub(crate) fn fingerprint(registry: &Registry, machine: &str) -> Option<String> 
     ))
 }
 
-/// Returns whether the shape that `machine` has in this binary is in force.
+/// Returns whether the shape that `machine` has in this binary is in force. The cluster stores fingerprints in the same
+/// table as the versions of machines.
 pub(crate) fn is_in_force<S: Environment>(context: &ShardContext<S>, machine: &str) -> bool {
     fingerprint(&context.registry, machine).is_some_and(|it| context.versions.of(&it).is_some())
 }
 
-/// Returns a description of the types of each machine that this binary has inspected.
+/// Describes the types of each machine in this binary. Omits machines whose types are unknown.
 pub(crate) fn machine_types<S: Environment>(context: &ShardContext<S>) -> Vec<MachineTypes> {
     let registry = &context.registry;
     let offer = |name: &str| {
@@ -53,8 +55,9 @@ pub(crate) fn machine_types<S: Environment>(context: &ShardContext<S>) -> Vec<Ma
     registry.names().filter_map(offer).collect()
 }
 
-/// Returns the flaws that prevent an upgrade of `machine` to `version`. A flaw is a type whose values cannot be
-/// serialised, or are read back differently.
+/// Returns the flaws that prevent an upgrade of `machine` to `version`, as texts. A flaw is a type whose values cannot
+/// be serialised, or are read back differently. The result is empty unless the cluster uses an older version of the
+/// machine.
 pub(crate) fn obstacles<S: Environment>(
     context: &ShardContext<S>,
     machine: &str,

@@ -1,17 +1,17 @@
-//! Lets an operator skip a callback of a state machine that fails on every replica.
+//! Lets an operator skip a callback of a state machine that fails on every replica. A callback is one call into the
+//! machine, for example to the handler of a command.
 //!
-//! Machines are deterministic, so a callback that panics, for example the handler of a command, stops the machine on
-//! all replicas, and again on each replay. The command `group skip` makes the leader append a *skip*: an entry that
-//! names the callback. A stopped machine never reaches that entry by applying, so each replica searches its log for it:
+//! Machines are deterministic. So a callback that panics stops the machine on all replicas, and again on each replay.
+//! The way out has three steps:
 //!
-//! ```text
-//!   leader          stopped at i ── group skip ──> appends the skip
-//!   each replica    stopped at i ── searches the committed log ── finds the skip ──> reads its own checkpoint,
-//!                   and replays the log without that callback
-//! ```
+//! 1. The operator's command `group skip` makes the leader append a *skip*: a log entry that names the callback.
+//! 2. A stopped machine never gets far enough to apply that entry. So each replica searches its committed log for the
+//!    skip.
+//! 3. When a replica finds the skip, it reloads its own checkpoint, and replays the log without the callback.
 //!
 //! A replica on which the callback succeeded stops when it reaches the skip, and then reloads its checkpoint in the
-//! same way. If that checkpoint already includes the callback, the replica gets the state from another member instead.
+//! same way. If that checkpoint already includes the effects of the callback, the replica gets the state from another
+//! member instead.
 
 use crate::limits::{APPLY_BYTES_PER_TURN, STREAM_UNREADABLE_RETRY_NS};
 use crate::shard::parts::Environment;
@@ -41,7 +41,7 @@ pub(crate) struct Skips {
 }
 
 impl Skips {
-    /// Passes the known skips to a new `Host` (the runner of a machine), for the callbacks that it has not reached yet.
+    /// Tells a new `Host` (the runner of a machine) which of the callbacks ahead of it must be skipped.
     pub(crate) fn announce(&self, host: &mut Host) {
         let applied = host.applied_index();
         for callback in self.found.iter().filter(|it| it.index() > applied) {
@@ -67,8 +67,10 @@ impl Task for Skips {
 pub(crate) struct AppendedSkips {
     /// The last callback for which this leader appended a skip.
     last: Option<Callback>,
-    /// A skip that is appended a second time, once the machine has been restored. This is only for its side effect:
-    /// applying a skip refreshes the sessions, whose keep-alives could not be processed while the machine was stopped.
+    /// A skip to append a second time, once the machine has been restored.
+    ///
+    /// Keep-alives of sessions could not be processed while the machine was stopped. Applying a skip refreshes the
+    /// sessions, and the second skip is appended only for that side effect.
     repeat: Option<Callback>,
 }
 
@@ -80,8 +82,8 @@ impl AppendedSkips {
 }
 
 impl Group {
-    /// Returns the first callback that should have been skipped according to a committed entry, but that this machine
-    /// has executed, successfully or not. Returns `None` unless the machine has stopped at a callback.
+    /// Returns the first callback that this machine has executed although a committed skip names it. It does not matter
+    /// whether the callback succeeded. Returns `None` unless the machine has stopped at a callback.
     pub(crate) fn missed_skip(&self) -> Option<Callback> {
         let failed = self
             .machine
@@ -94,8 +96,10 @@ impl Group {
             .copied()
     }
 
-    /// Returns whether a callback has failed, and this replica can act on it: either a skip was found and the
-    /// checkpoint is old enough to replay from, or committed entries remain to be searched.
+    /// Returns whether the machine has stopped at a callback, and `run_skips` has work to do. That is so in two cases:
+    ///
+    /// * No skip has been found yet, and committed entries remain to be searched.
+    /// * A skip has been found, and the newest checkpoint is older than the callback to skip.
     fn awaits_skip(&self) -> bool {
         if self.machine.state.is_running() || self.machine.host.failed_callback().is_none() {
             return false;
@@ -115,6 +119,7 @@ impl Group {
         ) else {
             return;
         };
+        // The callback succeeded here, and the machine stopped at its skip. So no search is needed.
         if stopped.reason == StopReason::SkipCameLate {
             self.skips.found.insert(failed);
         }
@@ -132,6 +137,7 @@ impl Group {
         }
     }
 
+    /// Searches the next committed entries for skips. Starts a read if those entries are only on disk.
     fn search_skips<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (group, first, last) = (
             self.id(),
@@ -170,6 +176,7 @@ impl Group {
         self.run_skips(context);
     }
 
+    /// Records the skips among the encoded log entries in `records`, up to the commit index.
     fn note_skips(&mut self, records: &[u8]) {
         let commit = self.replica.commit_index();
         for record in record::trusted_records(records).take_while(|it| it.index() <= commit) {
@@ -183,6 +190,8 @@ impl Group {
         }
     }
 
+    /// Starts to read the newest checkpoint, in order to replay the log from it. A replica without a checkpoint goes
+    /// back to the group's initial state instead.
     fn reload_for_skip<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (group, replica) = (self.id(), self.replica.number());
         if self.checkpoints.index() == Index::ZERO {
@@ -218,8 +227,8 @@ impl Group {
         self.rewind_to(context, base);
     }
 
-    /// Replaces the machine with the earlier state in `base`, from which the log is replayed. If there is no usable
-    /// state, tries again later.
+    /// Replaces the machine with an earlier state, from which the log is replayed. `base` has that state, and its Raft
+    /// configuration with the index. If there is no usable state, schedules a retry.
     fn rewind_to<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -277,12 +286,14 @@ impl Leader<'_> {
         Ok(state)
     }
 
-    /// Returns the nodes of the members that are not known to have stopped at `index` too.
+    /// Returns the nodes of the members that are not known to have stopped at `index` too. Unresponsive passive
+    /// (non-voting) members are left out.
     fn nodes_not_stopped_at(&self, index: Index) -> Vec<NodeId> {
         let others = self
             .replica
             .progress()
             .filter(|it| !self.replica.is_absent_passive(it.number));
+        // `sticky_ticks` is `None` until a member's first response. A fenced member may have lost data.
         let unsure = others.filter(|it| {
             it.applies || it.sticky_ticks.is_none() || it.is_fenced || it.match_index < index
         });
@@ -291,8 +302,8 @@ impl Leader<'_> {
             .collect()
     }
 
-    /// Makes space in the log for a skip, from the log's reserve if necessary. Unlike a command, a skip is admitted
-    /// regardless of the leader's backlog.
+    /// Makes space in the log for a skip, from the log's reserve if necessary. Unlike a command, a skip is accepted
+    /// however many entries wait to be applied.
     fn make_space_for_skip<S: Environment>(
         &self,
         context: &mut ShardContext<S>,

@@ -1,11 +1,12 @@
-//! Reports a state machine that takes long to apply an entry. During that time, its CPU core serves no other group.
+//! Reports a state machine that takes long to apply an entry. While it applies the entry, its CPU core serves no other
+//! Raft group.
 //!
-//! There are two thresholds:
+//! There are two thresholds, and occurrences are counted in windows of `WINDOW_NS`:
 //!
-//! * An entry that takes at least `SLOW_APPLY_NS` is *slow*. The first slow entry causes a line in the node's text log.
-//!   `health` reports the problem only if more follow, because other work on the computer can cause a single slow
-//!   entry.
-//! * An entry that reaches only the lower threshold, `BUDGET_NS`, is an *overrun*. Overruns cause a line if they
+//! * An entry that takes at least `SLOW_APPLY_NS` is *slow*. The first slow entry of a window causes a line in the
+//!   node's text log. The health report shows a warning only if more follow, because other work on the computer can
+//!   cause a single slow entry.
+//! * An entry that is not slow, but takes at least `BUDGET_NS`, is an *overrun*. Overruns cause a line only if they
 //!   repeat.
 
 use crate::shard::parts::{Environment, Notice};
@@ -21,15 +22,15 @@ pub(crate) const BUDGET_NS: u64 = 1_000_000;
 /// Applying one entry counts as slow if it takes at least this long.
 pub(crate) const SLOW_APPLY_NS: u64 = 10_000_000;
 
-/// The length of the window in which slow entries are counted together. They cause only one line in the text log per
-/// window.
+/// The length of the window in which slow entries or overruns are counted. Each of the two kinds causes at most one
+/// line in the text log per window.
 const WINDOW_NS: u64 = 60_000_000_000;
 
-/// This many slow entries in a window cause a warning in `health`. This many overruns in a window cause a line in the
-/// text log.
+/// This many slow entries in a window cause a warning in the health report. This many overruns in a window cause a line
+/// in the text log.
 const OCCURRENCES_MIN: u32 = 3;
 
-/// `health` shows its warning for this long after the last slow entry.
+/// The health report shows its warning for this long after the last slow entry.
 const WARNING_DURATION_NS: u64 = 10_000_000_000;
 
 /// The recent slow entries of one instance of a machine. Empty until the first slow entry.
@@ -37,7 +38,7 @@ const WARNING_DURATION_NS: u64 = 10_000_000_000;
 pub(crate) struct SlowEntries(Option<SlowWindow>);
 
 impl SlowEntries {
-    /// Returns the warning for `health`, if slow entries are frequent and recent.
+    /// Returns the warning for the health report, if slow entries are frequent and recent.
     pub(crate) fn reason(&self, now_ns: u64) -> Option<&Notice> {
         self.0.as_ref()?.reason(now_ns)
     }
@@ -54,7 +55,8 @@ pub(super) struct SlowWindow {
 }
 
 impl SlowWindow {
-    /// Counts a slow entry. Returns whether it starts a new window, and so should be logged.
+    /// Counts a slow entry, which `last` describes. Returns whether the entry starts a new window, and so should be
+    /// logged.
     pub(crate) fn count(slow: &mut Option<Self>, last: &Notice, now_ns: u64) -> bool {
         match slow {
             Some(slow) if !slow.is_window_over(now_ns) => {
@@ -86,7 +88,7 @@ impl SlowWindow {
     }
 }
 
-/// Counts the entries in the current window that exceeded `BUDGET_NS`, but were not slow.
+/// Counts the overruns in the current window.
 #[derive(Debug, Default)]
 pub(crate) struct Overruns {
     since_ns: u64,

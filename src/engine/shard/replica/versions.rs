@@ -1,22 +1,20 @@
-//! Raises the versions of each group after an upgrade of the cluster.
+//! Raises the versions of each Raft group after an upgrade of the cluster.
 //!
-//! There are two kinds of version. The *rules* are the version of Margay's own behaviour and formats, and each state
-//! machine has a version of its own. Both are first raised for the cluster, by entries of group 0 (the metadata group).
-//! Then the leader of each group raises them for its group:
+//! There are two kinds of version. The *rules* are the version of Margay's own behaviour and formats. Each state
+//! machine also has a version of its own. An upgrade raises them in these steps:
 //!
-//! ```text
-//!   operator ─> leader of group 0: does every node support them? ─> Settings entry ─> rules of the cluster
-//!                                                                └> MachinesRaise  ─> versions of machines
-//!                                                                                       │ sent to all shards
-//!   leader of each group: is the group behind? ─> Settings entry ─> group's versions <──┘
-//! ```
+//! 1. An operator asks the leader of group 0 (the metadata group), which checks that every node supports the new
+//!    versions.
+//! 2. Group 0 raises the cluster's rules with a `Settings` entry, and the versions of machines with `MachinesRaise`.
+//! 3. The cluster's new versions are sent to all shards (`adopt`).
+//! 4. The leader of each other group raises that group's versions with a `Settings` entry in its own log.
 //!
 //! Until the versions are raised, no new kind of record is written, so a node can go back to the previous binary.
 //! Before a node writes the first new record, it raises the format number in its *manifest*, the file that identifies
 //! its data directory. From then on, older binaries refuse the directory, with an error that says why.
 //!
-//! A follower may receive a new record before it has raised that number. It then refuses the entries, as if its disk
-//! were full, and starts to update its manifest.
+//! A follower may receive a new kind of record before it has raised its format number. It then refuses the entries, as
+//! if its disk were full, and starts to update its manifest.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;
@@ -76,6 +74,8 @@ impl Task for Versions {
         let host = &leader.machine.host;
         let wanted = context.versions.of(host.machine().0);
         let raised = wanted.and_then(|it| host.raised_settings(rules, it));
+        // If no version must be raised, the group may still have to record a newer *shape*, the description of its
+        // machine's types.
         let shaped = || {
             host.settings_with_own_types()
                 .filter(|_| shapes::is_in_force(context, host.machine().0))
@@ -87,11 +87,14 @@ impl Task for Versions {
 }
 
 impl Group {
-    /// Returns whether this replica has older versions than its group should have, or could lose its current versions
-    /// in a restart.
+    /// Returns whether this replica's group is behind the cluster in its rules, its machine's version or its shape (the
+    /// description of its machine's types). Also returns `true` if a checkpoint is needed so that a restart does not
+    /// lose the current versions.
     ///
-    /// Returns `true` while the machine is being built from its checkpoint, because its versions are not known yet.
-    /// Otherwise returns `false` for group 0, and for a stopped replica, which could not catch up by itself.
+    /// There are two special cases:
+    ///
+    /// * While the machine is being built from its checkpoint, its versions are unknown, and the result is `true`.
+    /// * Otherwise the result is `false` for group 0, and for a replica whose machine is not running.
     pub(crate) fn has_outdated_versions<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if !self.machine.state.is_running() || self.id() == GroupId::SYSTEM {
             return self.is_being_built();
@@ -109,15 +112,16 @@ impl Group {
 
 impl<S: Environment> ShardContext<S> {
     /// Returns whether the manifest's format allows these entries from a leader to be written to the log. If not,
-    /// requests the format that they need.
+    /// requests that the manifest be raised to the format that they need.
     pub(crate) fn request_format_for(&mut self, records: &[RecordView<'_>]) -> bool {
-        // Under the first rules, a `Settings` entry contains only limits. Such an entry needs no newer format.
+        // Ignore `Settings` entries in the layout of `Rules::FIRST`, which has only limits. They need no newer format.
         let settings = records.iter().filter_map(|record| {
             let is_settings = record.kind() == RecordKind::Entry(EntryKind::Settings);
             let payload = record.entry().filter(|_| is_settings)?.payload;
             (payload.len() != size_of::<LimitsLayout>()).then_some(payload)
         });
         let rules = settings.map(|it| Settings::decode(it).map_or(Rules::NEWEST, |it| it.rules));
+        // A configuration entry in a newer encoding needs the format of `Rules::MEMBERS`.
         let is_newer = |record: &RecordView<'_>| {
             record.kind() == RecordKind::Entry(EntryKind::Configuration)
                 && record

@@ -1,8 +1,11 @@
-//! The format of a checkpoint (a snapshot of a group), which is stored and sent as a *stream* of chunks.
+//! The format of a checkpoint (a snapshot of a Raft group), which is stored and sent as a *stream* of chunks.
 //!
-//! A checkpoint replaces all earlier records of its group, so it must repeat everything that a replica needs to start.
-//! The stream begins with a preamble, which has the group's creation record and its Raft configuration. The *host part*
-//! follows. That is the state which `margay_machine::Host` encodes: the state machine with its sessions and timers.
+//! A checkpoint replaces all earlier log records of its group, so it must repeat everything that a replica needs to
+//! start. The stream has two parts:
+//!
+//! 1. The *preamble* has the group's Raft configuration, and the *creation record* with which a replica begins in the
+//!    log. `CheckpointHeader` is its decoded form.
+//! 2. The *host part* is the state machine with its sessions and timers, as `margay_machine::Host` encodes them.
 
 use crate::shard::stored::identity::Description;
 use crate::storage::payload::CreatedRecord;
@@ -11,7 +14,7 @@ use margay_types::{Incarnation, Index, ReplicaNumber, Rules, Stamp};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// The original format version. It is still written for groups without a stamp (see `FORMAT_WITH_STAMP`).
+/// The original format version. It is still written for groups that have no stamp (see `FORMAT_WITH_STAMP`).
 const FORMAT: u16 = 1;
 
 /// The format version in which the group's stamp follows the [`Preamble`]. A stamp distinguishes groups that have the
@@ -23,8 +26,10 @@ const FORMAT_WITH_STAMP: u16 = 2;
 #[derive(Debug, Serialize, Deserialize)]
 struct Preamble {
     format: u16,
+    /// The id of the writer's data directory. This field and `replica` may be zero; see `encode_preamble`.
     incarnation: Incarnation,
     replica: ReplicaNumber,
+    /// A number that changes when an operator forces the group to continue without its quorum.
     recovery_number: u32,
     machine: String,
     description: Description,
@@ -33,8 +38,11 @@ struct Preamble {
 }
 
 impl Preamble {
-    /// Reads the preamble and the stamp, and returns them with the remaining bytes. Returns `Some(None)` if more bytes
-    /// are needed, and `None` if the format version is unknown.
+    /// Parses the preamble, and stores the stamp, if any, in its `description`. Returns:
+    ///
+    /// * `Some(Some(..))` with the preamble and the remaining bytes, on success.
+    /// * `Some(None)` if the bytes do not decode. More bytes may be needed.
+    /// * `None` if the format version is unknown.
     #[expect(clippy::option_option, reason = "to read on is not to give up")]
     fn take(bytes: &[u8]) -> Option<Option<(Self, &[u8])>> {
         let Ok((mut preamble, remaining)) = postcard::take_from_bytes::<Self>(bytes) else {
@@ -55,8 +63,9 @@ impl Preamble {
 
 /// Encodes the preamble of a checkpoint: the creation record, and the configuration at the checkpoint with its index.
 ///
-/// Since the cluster version [`Rules::HEALING`], the preamble does not identify the replica. All replicas then write
-/// the same bytes, so a member that is receiving a checkpoint can continue with another sender.
+/// `rules` is the group's version. From [`Rules::HEALING`] on, the preamble does not identify the replica that writes
+/// it. All replicas then write the same bytes, so a member that is receiving a checkpoint can continue with another
+/// sender.
 pub(crate) fn encode_preamble(
     rules: Rules,
     created: &CreatedRecord,
@@ -94,7 +103,8 @@ pub(crate) fn encode_preamble(
 
 /// The decoded preamble of a stream.
 pub(crate) struct CheckpointHeader {
-    /// The creation record from the stream. It may identify the replica that wrote the stream, or no replica.
+    /// The creation record from the stream. Under old rules it identifies the replica that wrote the stream. Under
+    /// newer rules its `incarnation` and `replica` are zero.
     pub(crate) created: CreatedRecord,
     /// The decoded `description` of the creation record.
     pub(crate) description: Description,

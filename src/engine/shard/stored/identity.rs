@@ -1,7 +1,7 @@
 //! Builds and decodes the `created` record, with which a replica begins in a shard's log.
 //!
-//! The record names the replica's group, its keyspace, its state machine (*machine*), and the group's first members. It
-//! has one of these sources:
+//! The record names the replica's Raft group, its keyspace, its state machine (*machine*), and the group's first
+//! members. A replica is created in one of these ways:
 //!
 //! * Group 0, the cluster's metadata group, is created from the *genesis*, which lists the first nodes of the cluster.
 //! * The first members of other groups are created by an entry of group 0.
@@ -10,10 +10,12 @@
 //!
 //! The same kind of record also marks a removed replica; see `is_tombstone`.
 //!
-//! `Rules` is the cluster's version number, called its *rules*. The *first rules* (`Rules::FIRST`) are version 1.
+//! Terms:
 //!
-//! A *stamp* distinguishes groups that got the same id. That can happen if group 0 has lost entries in a forced
-//! recovery.
+//! * The *rules* (`Rules`) are the cluster's version number. The *first rules* (`Rules::FIRST`) are version 1.
+//! * An *incarnation* identifies a node's data directory.
+//! * In a *forced recovery*, an operator lets a group continue without its quorum, which may lose entries.
+//! * A *stamp* distinguishes groups that got the same id. Group 0 may assign an id twice after a forced recovery.
 
 use crate::storage::payload::CreatedRecord;
 use margay_machine::{Host, HostError, Limits, Registry, Settings};
@@ -57,18 +59,19 @@ pub(crate) struct Description {
     pub(crate) keyspace: String,
     /// The version of the machine that the group starts with.
     machine_version: u32,
-    /// The meaning depends on the group:
+    /// Extra data, whose meaning depends on the group:
     ///
     /// * Group 0: the encoded genesis.
     /// * A group that was created under the first rules: the machine's options.
-    /// * A group that is restored from a backup: its [`Seed`].
+    /// * A group that is restored from a backup: its [`Seed`], which identifies the state to start from.
     /// * Any other group: empty.
     pub(crate) options: Vec<u8>,
     /// The group's initial Raft configuration, encoded by `Configuration::encode`.
     configuration: Vec<u8>,
     /// The encoded `margay_machine::Settings` with which the group starts. They are stored after the postcard encoding.
-    /// `None` under the first rules. Also `None` in a description from a checkpoint, because a checkpoint has its own
-    /// settings.
+    ///
+    /// The field is `None` under the first rules. It is also `None` in a description that was read from a checkpoint,
+    /// because a checkpoint stores its settings elsewhere.
     #[serde(skip)]
     pub(crate) settings: Option<Vec<u8>>,
     /// The stamp of the group. 0 for group 0, and for groups created before cluster version 4 ([`Rules::HEALING`]). It
@@ -113,8 +116,9 @@ impl Description {
     /// Fails if this binary cannot run the group's machine with these options or settings.
     pub(crate) fn host(&self, registry: &Registry, machine: &str) -> Result<Host, HostError> {
         match &self.settings {
-            // Other nodes may still run a binary of cluster version 1, which supports only one version of the machine.
-            // To match it, ignore `machine_version`, and use the oldest version that this binary supports.
+            // The group was created under the first rules. Other nodes may still run a binary of that time, which
+            // supports only one version of the machine. To behave like such a binary, ignore `machine_version`, and use
+            // the oldest version that this binary supports.
             None => {
                 let (oldest, _) = registry.versions(machine)?;
                 let limits = limits_of_first_rules();
@@ -127,8 +131,8 @@ impl Description {
         }
     }
 
-    /// Creates the `Host` with which a replica begins. If the replica cannot apply the log from the first entry (see
-    /// `can_replay_from_start`), the host has no state, and waits for a checkpoint.
+    /// Creates the `Host` with which the replica of the record `created` begins. If that replica cannot apply the log
+    /// from the first entry (see `can_replay_from_start`), the host has no state, and waits for a checkpoint.
     ///
     /// # Errors
     /// Fails if this binary cannot run the group's machine with these options or settings.
@@ -150,15 +154,17 @@ impl Description {
         settings.map_or(Rules::FIRST, |it| it.rules)
     }
 
-    /// Returns whether this description is enough for `replica` to apply the log from the first entry. Returns `false`
-    /// for a group that is restored from a backup. Also returns `false` for an invited member if the format calls for
-    /// settings but they are missing, as in a description from a checkpoint.
+    /// Returns whether `replica` can build the group's initial state from this description, and so apply the log from
+    /// the first entry. It cannot in two cases:
+    ///
+    /// * The group is restored from a backup.
+    /// * The replica was invited, and the description lacks settings that its format requires.
     pub(crate) fn can_replay_from_start(&self, replica: ReplicaNumber) -> bool {
         self.seed().is_none() && (self.is_complete() || self.is_first_member(replica))
     }
 
-    /// Returns the seed, which identifies the initial state of a group that is restored from a backup. In format 1
-    /// (`FORMAT`), `options` never holds a seed.
+    /// Returns the seed, which identifies the initial state of a group that is restored from a backup. Returns `None`
+    /// for other groups. A description in the oldest format (`FORMAT`) never has a seed.
     pub(crate) fn seed(&self) -> Option<Seed> {
         Seed::of_options(&self.options).filter(|_| self.format != FORMAT)
     }
@@ -208,7 +214,7 @@ impl Description {
         configuration.is_some_and(|first| first.members().any(|it| it.node == node))
     }
 
-    /// Encodes the description, followed by its stamp and its settings.
+    /// Encodes the description, followed by its stamp and its settings if it has them.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = postcard::to_allocvec(self).expect("plain data with known lengths encodes");
         if self.format == FORMAT_WITH_STAMP {
@@ -231,9 +237,10 @@ pub(crate) struct NewReplica {
 }
 
 impl NewReplica {
-    /// Returns this node's replica of group 0. Returns `None` if the genesis does not list this data directory
-    /// (`incarnation`), or if settings are needed and this binary lacks group 0's machine. If the machine rejects the
-    /// genesis as its options, the replica is returned without settings.
+    /// Returns this node's replica of group 0. `incarnation` identifies this node's data directory.
+    ///
+    /// Returns `None` if the genesis does not list that directory, or if the rules need settings and this binary lacks
+    /// group 0's machine. If that machine rejects the genesis as its options, the replica is returned without settings.
     pub(crate) fn of_genesis(
         genesis: &Genesis,
         incarnation: Incarnation,
@@ -259,7 +266,7 @@ impl NewReplica {
         let mut new_replica = Self::new(GroupId::SYSTEM, number, incarnation, machine, description);
         let rules = genesis.rules();
         if rules > Rules::FIRST {
-            // The version of group 0's machine equals the number of the rules.
+            // Group 0's machine always has the same version number as the rules.
             let wanted = (rules, u32::from(rules.number()));
             let settings = registry.first_settings(machine, &genesis.encode(), wanted);
             new_replica.set_settings(&settings.ok()?);
@@ -267,7 +274,8 @@ impl NewReplica {
         Some(new_replica)
     }
 
-    /// Records the settings with which the group starts. Does nothing for `None`, as under the first rules.
+    /// Records the settings with which the group starts. Does nothing if `settings` is `None`, which is the case under
+    /// the first rules.
     pub(crate) fn set_settings(&mut self, settings: &Option<Vec<u8>>) {
         if let Some(settings) = settings {
             let format = self.description.format.max(FORMAT_WITH_SETTINGS);
@@ -329,7 +337,7 @@ impl NewReplica {
         Some(tombstone)
     }
 
-    /// Records the stamp of the group. Does nothing for the stamp 0, which groups from older rules have.
+    /// Sets the stamp of the group. Does nothing for the stamp 0, which means that the group has no stamp.
     pub(crate) fn stamp(&mut self, stamp: Stamp) {
         if stamp != Stamp::new(0) {
             self.description.format = FORMAT_WITH_STAMP;
@@ -362,7 +370,8 @@ impl NewReplica {
         incarnation: Incarnation,
         history: History,
     ) -> Self {
-        // No first member has this number, so this replica cannot be confused with one that group 0 creates.
+        // Group 0 never gives a first member this number, so this replica cannot be confused with one of the lost first
+        // members.
         let number = ReplicaNumber::new(RESTART_NUMBER);
         let recovery_number = history.number();
         let configuration = Configuration {
@@ -481,8 +490,7 @@ impl Identity {
         &self.description
     }
 
-    /// Sets the recovery number after a forced recovery, in which an operator let the group continue without its
-    /// quorum.
+    /// Sets the recovery number, which changes with each forced recovery of the group.
     pub(crate) fn on_recovered(&mut self, recovery_number: u32) {
         self.created.recovery_number = recovery_number;
     }

@@ -1,15 +1,16 @@
-//! Encodes and interprets the data that a replica has on disk. `storage` keeps these records, but does not interpret
-//! the description in a creation record, or the contents of a checkpoint.
+//! Encodes and decodes the creation record and the checkpoints of a replica, and reads the replicas at startup. The
+//! `storage` module writes this data to disk, but treats the contents of a checkpoint and the group's description as
+//! opaque bytes.
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | `identity` | the record that creates a replica: its group, keyspace, state machine and first members |
-//! | `checkpoint_format` | the part of a checkpoint that precedes the state of the state machine |
-//! | `recovery` | reads the records at startup, and finds each replica intact or damaged |
+//! | `identity` | the creation record, which describes the group: its keyspace, state machine and first members |
+//! | `checkpoint_format` | the header of a checkpoint, which precedes the encoded state machine |
+//! | `recovery` | reads the replicas at startup, and classifies each as intact or damaged |
 //!
 //! Invariants:
 //!
-//! * This is the lowest layer of a shard, and uses none of the others.
+//! * This module is the lowest layer of `shard`, and uses no other layer.
 //! * Creation records and checkpoints have a format version. Data with an unknown version is reported as unreadable,
 //!   and is not interpreted.
 

@@ -1,11 +1,14 @@
 //! Reads the replicas of a shard from its log at startup.
 //!
-//! `storage::recovery` has checked the log, and has found the records of each group. This module decodes them into the
-//! state that a replica starts with: its Raft state, its newest checkpoint, and its last *log time* (the replicated
-//! clock in its entries). A replica that cannot start is reported as damaged, so that the other replicas can still run.
+//! `storage::recovery` has already checked the log, and has found the records of each group. This module decodes those
+//! records into the state that a replica starts with: its Raft state, its newest checkpoint, and its latest *log time*
+//! (the replicated clock that entries carry). A replica that cannot start is normally reported as damaged, so that the
+//! other replicas can still run.
 //!
-//! The *host part* of a checkpoint is the encoded state machine with its sessions and timers. It can be large, so it is
-//! not always read here. *Group 0* is the group that stores the cluster's metadata.
+//! A checkpoint is stored as a *stream* of chunks. It has a header, followed by the *host part*: the encoded state
+//! machine with its sessions and timers. The host part can be large, so it is not always read here.
+//!
+//! *Group 0* is the group that stores the cluster's metadata.
 
 use crate::limits::DEFERRED_BUILD_DIVISOR;
 use crate::shard::stored::checkpoint_format::DecodedStream;
@@ -23,7 +26,7 @@ use xxhash_rust::xxh3::Xxh3;
 /// time.
 const HEADER_CHUNKS: usize = 2;
 
-/// The reason why a replica cannot start, although the recovery of the log found it intact.
+/// The reason why a replica cannot start, although `storage::recovery` found its records intact.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReplicaError {
     /// The replica's records cannot be read from the disk.
@@ -57,12 +60,13 @@ enum FailureScope {
 }
 
 impl ReplicaError {
-    /// Returns whether this error stops only the replica, or the start of the node.
+    /// Returns whether this error stops only the replica, or the whole node. `peers` says whether the cluster has other
+    /// nodes.
     ///
-    /// Normally only the replica stops. In two cases the node fails to start, so that the operator can decide:
+    /// Normally only the replica stops. In two cases the node fails to start, and the operator must decide what to do:
     ///
     /// * Data is damaged, and the cluster has no other node that could have a copy.
-    /// * A disk operation has failed, which does not prove that the replica is damaged.
+    /// * A disk operation has failed. Such a failure does not prove that the replica is damaged.
     fn scope(&self, peers: Peers) -> FailureScope {
         match (self, peers) {
             (Self::Unreadable { .. }, Peers::Some | Peers::None)
@@ -91,10 +95,9 @@ pub struct RecoveredReplica {
     pub(crate) raft: margay_raft::RecoveredState,
     /// The host part of the checkpoint, in chunks. `None` if the replica has no checkpoint, only its creation record.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
-    /// Whether `host` has only the first chunks, because there was no memory for the rest, or because the rest is read
-    /// later.
+    /// Whether `host` has only its first chunks. Either the rest did not fit into memory, or `is_built_later` is set.
     pub(crate) is_truncated: bool,
-    /// Whether the rest of the checkpoint is read, and the machine built, in the background after the start.
+    /// Whether a background task reads the rest of the checkpoint and builds the state machine after startup.
     pub(crate) is_built_later: bool,
     pub(crate) checkpoint_bytes: u64,
     pub(crate) log_time_max: LogTime,
@@ -107,19 +110,19 @@ pub struct DamagedGroup {
     pub group: GroupId,
     /// A description of the problem, for operators.
     pub reason: String,
-    /// Whether data is lost. If not, another version of Margay can read the replica.
+    /// Whether data is lost. `false` means that this version of Margay cannot decode the replica's data.
     pub is_lost: bool,
     /// The replica's number in its group, if it is known.
     pub replica: Option<ReplicaNumber>,
-    /// The encoded genesis, which lists the first nodes of the cluster. It is set only for group 0 (the cluster's
-    /// metadata group), and only if it can still be read.
+    /// The encoded *genesis*, the record that lists the first nodes of the cluster. It is set only for group 0 (the
+    /// cluster's metadata group), and only if it can still be read.
     pub genesis: Option<Vec<u8>>,
-    /// The index of the entry of group 0 that created the group, and the stamp that distinguishes the group from others
-    /// with the same id. `None` if they cannot be read.
+    /// The index of the entry in group 0 that created this group, and this group's stamp. A *stamp* distinguishes
+    /// groups that have had the same id. `None` if the group's description cannot be read.
     pub origin: Option<(Index, Stamp)>,
     /// The last Raft configuration that the replica knew, if it can be read.
     pub(crate) members: Option<Configuration>,
-    /// The facts that the log has about the replica, even if its state cannot be read.
+    /// The facts about the replica that the log provides even if the replica's checkpoint cannot be read.
     pub(crate) logged: LoggedReplica,
     /// The details of the damage, which a repair needs.
     pub(crate) damage: Option<Box<LogDamage>>,
@@ -128,8 +131,11 @@ pub struct DamagedGroup {
 /// The facts from the log that decide whether a damaged replica may be erased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LoggedReplica {
+    /// The position of the replica's last log entry.
     pub(crate) last: Position,
+    /// Changes at each forced recovery, in which an operator lets the group continue without its quorum.
     pub(crate) recovery_number: u32,
+    /// Whether the replica counts towards quorums.
     pub(crate) standing: Standing,
 }
 
@@ -143,15 +149,14 @@ pub struct RecoveredReplicas {
 }
 
 impl RecoveredReplicas {
-    /// Reads the replicas in `groups`, which the recovery of `log` has found. A replica that cannot start is listed as
-    /// damaged, and does not prevent the others from starting.
+    /// Reads the replicas in `groups`, which `storage::recovery` has found in `log`. A replica that cannot start is
+    /// listed as damaged, and does not prevent the others from starting.
     ///
-    /// When this is called, the batch that records the restart of the log is already durable, and no replica has voted
-    /// or acknowledged an entry since the restart.
+    /// Call this after the log has durably recorded the restart, and before any replica votes or acknowledges an entry.
     ///
     /// # Errors
-    /// Fails if the disk does not return data that the recovery of the log found intact. Also fails if data turns out
-    /// to be damaged, and `peers` says that no other node has a copy.
+    /// Fails if a read from the disk fails. Also fails if data turns out to be damaged, and `peers` says that no other
+    /// node has a copy.
     pub async fn read<D: Disk>(
         log: &Log<D>,
         mut groups: Vec<RecoveredGroup>,
@@ -194,7 +199,8 @@ impl RecoveredReplicas {
                 is_lost,
                 replica: group.identity.map(|identity| identity.replica),
                 origin: description.as_ref().map(Description::origin),
-                // The genesis lists the nodes. Without it, the other groups on this node could not find their members.
+                // Keep the genesis even if group 0 is damaged. It lists the nodes, which this node's other groups need
+                // in order to reach their members.
                 genesis: description
                     .filter(|_| group.group == GroupId::SYSTEM)
                     .map(|description| description.options().to_vec()),
@@ -232,12 +238,12 @@ enum ReadExtent {
 }
 
 impl ReadExtent {
-    /// Returns `Header` for a large checkpoint, whose state is then built in the background after the start. Returns
-    /// `Full` otherwise, and in two more cases:
+    /// Chooses how much of a group's checkpoint to read at startup. A large checkpoint gets `Header`, and its state
+    /// machine is built later in the background. A small checkpoint gets `Full`. So does a large one in two cases:
     ///
-    /// * The group is group 0, without which the node can do nothing.
-    /// * The state cannot fit into memory, so it must not be scheduled for a build. `read_stream` still reads only its
-    ///   header.
+    /// * It belongs to group 0, without which the node can do nothing.
+    /// * It does not fit into memory. `Header` would schedule a background build that cannot succeed. With `Full`,
+    ///   `read_stream` notices the lack of memory and stops after the header.
     fn of<D: Disk>(log: &Log<D>, found: &RecoveredGroup) -> Self {
         let bytes = found
             .checkpoint
@@ -252,7 +258,7 @@ impl ReadExtent {
     }
 }
 
-/// Reads a replica that the recovery of the log found intact. The returned future does not borrow `log`.
+/// Reads a replica whose records `storage::recovery` found intact. The returned future does not borrow `log`.
 pub(crate) fn read_group<D: Disk>(
     log: &Log<D>,
     found: &RecoveredGroup,
@@ -301,6 +307,7 @@ pub(crate) fn read_group<D: Disk>(
     }
 }
 
+/// Reads the base state of a replica from its newest checkpoint, or from its creation record if it has no checkpoint.
 fn read_base<D: Disk>(
     log: &Log<D>,
     found: &RecoveredGroup,
@@ -349,8 +356,9 @@ impl BaseState {
         })
     }
 
-    /// Adds the group's initial settings, which a checkpoint leaves out, if the log still has the creation record. A
-    /// new member needs these settings in order to apply the log from the first entry.
+    /// Adds the group's initial settings, which a checkpoint leaves out. They are taken from the creation record, if
+    /// the log still has the record of this replica. A new member needs these settings to apply the log from the first
+    /// entry.
     fn with_creation_settings(self, created: Option<&CreatedRecord>) -> Self {
         let description = created.and_then(|created| Description::decode(&created.description));
         match (created, description) {
@@ -408,8 +416,10 @@ fn configurations_from(
     Ok(configurations)
 }
 
-/// Reads the chunks of a checkpoint, and verifies their hash. Returns only the first `HEADER_CHUNKS`, without checking
-/// the hash, if only the header is wanted or the checkpoint does not fit into memory.
+/// Reads the chunks of a checkpoint, and verifies their hash.
+///
+/// If `extent` is `Header`, or if the checkpoint does not fit into memory, stops after `HEADER_CHUNKS` chunks. The hash
+/// of such a partial read is not verified.
 fn read_stream<D: Disk>(
     log: &Log<D>,
     group: GroupId,
@@ -443,8 +453,8 @@ fn read_stream<D: Disk>(
     }
 }
 
-/// Returns the log time of the last entry after the checkpoint, from which a leader continues. Returns zero if there is
-/// no such entry.
+/// Returns the log time of the entry at index `last`. If the replica becomes leader, its clock continues from that
+/// time. Returns zero if the log has no entry after `checkpoint`.
 fn last_log_time<D: Disk>(
     log: &Log<D>,
     group: GroupId,
@@ -464,8 +474,10 @@ fn last_log_time<D: Disk>(
     }
 }
 
-/// Returns the log time of a checkpoint, from its first chunks. A replica may become leader even if it cannot build its
-/// state machine, and the log time of its first entry must not go backwards.
+/// Returns the log time of a checkpoint, or zero if it cannot be read.
+///
+/// The time is read from the first chunks, without building the state machine. A replica that cannot build its machine
+/// may still become leader, and must then keep the log time from going backwards.
 fn base_log_time(host: Option<&VecDeque<Vec<u8>>>) -> LogTime {
     let header: Vec<Vec<u8>> = host
         .into_iter()

@@ -76,11 +76,11 @@ impl<S: Environment> Shard<S> {
         divergence::fail_if_outvoted(&self.groups, &mut self.context);
     }
 
-    /// Runs the periodic tasks of the groups that have a task due, and of the groups that keep the log from freeing a
-    /// segment file.
+    /// Runs the periodic tasks of the groups that have a task due. Also runs them for each *holder*: a group whose
+    /// records keep the log from freeing an old segment file.
     ///
-    /// A removed replica can hold a segment too, through its tombstone (the record of the removal). Such a tombstone is
-    /// written again at the end of the log.
+    /// A holder may have no replica here any more, only a tombstone (the record of the replica's removal). The
+    /// tombstone is then written again at the end of the log, so that it no longer holds the old segment.
     fn visit_groups(&mut self) {
         let holders = checkpoint::mark_segment_holders(
             &mut self.groups,

@@ -17,20 +17,21 @@ pub struct ReplicaView<'a> {
     pub group: GroupId,
     /// The value that distinguishes the group from other groups that have had the same id.
     pub stamp: Stamp,
-    /// The number of the replica's history. A new history begins when an operator forces the group to continue without
-    /// its quorum.
+    /// The number of the group's history, as this replica knows it. A new *history* begins each time that an operator
+    /// forces the group to continue without its quorum.
     pub history: u32,
     /// The Raft state of the replica: its terms, indexes and role.
     pub replica: &'a Replica,
-    /// The runner of the state machine, which has its state and its sessions.
+    /// The host that runs the state machine, and holds its state and its sessions.
     pub host: &'a Host,
     /// The reason why the state machine stopped applying entries, or `None` if it has not stopped.
     pub stopped: Option<&'a Stopped>,
     /// The number of requests that wait for an entry to be applied. It is 0 unless the replica is the leader.
     pub waiters_count: usize,
-    /// The number of times that the replica has received the state of another replica.
+    /// The number of checkpoints (snapshots) that the replica has received from other replicas and installed.
     pub refills: u64,
-    /// Whether the replica is waiting for enough voters to confirm a state that it has already sent to another member.
+    /// Whether the replica has sent its state to another member, and still waits for other voters (*witnesses*) to
+    /// confirm that this state is correct.
     pub awaits_witness: bool,
 }
 
@@ -60,8 +61,8 @@ impl<S: Environment> Shard<S> {
         self.repairs.damaged().iter().map(|damaged| damaged.group)
     }
 
-    /// Returns whether the cluster version and the format of the data directory both allow this shard to repair its
-    /// replicas.
+    /// Returns whether this shard may repair its damaged replicas. Repairs need the cluster protocol version
+    /// `Rules::HEALING`, and a data directory whose format supports that version.
     pub fn can_repair(&self) -> bool {
         self.context.format.covers(Rules::HEALING)
             && self.context.versions.rules() >= Rules::HEALING
@@ -86,7 +87,7 @@ impl<S: Environment> Shard<S> {
         (!context.cluster.is_zero()).then_some((context.cluster, context.node))
     }
 
-    /// Returns the cluster's active rules (its cluster version), as far as this shard knows.
+    /// Returns the cluster's active protocol version, as far as this shard knows.
     pub fn rules(&self) -> Rules {
         self.context.rules()
     }
@@ -109,7 +110,7 @@ impl<S: Environment> Shard<S> {
         self.context.log.kept_segments().collect()
     }
 
-    /// Returns the indexes of the entries that a group's newest checkpoint (snapshot) retains, but that are missing
+    /// Returns the indexes of the kept entries that a group's newest checkpoint (snapshot) lists, but that are missing
     /// from the log. For the simulator.
     pub fn absent_kept_entries(&self, group: GroupId) -> Vec<Index> {
         cleaning::absent_entries(&self.groups, &self.context, group)

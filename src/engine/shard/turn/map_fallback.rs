@@ -2,17 +2,16 @@
 //! busy or hangs.
 //!
 //! The *map* tells clients where the groups are. Only shard 0 can produce it, so a hung shard 0 would keep clients from
-//! finding the groups on healthy shards. Shard 0 therefore sends each *sibling* (other shard) a copy of the map. A
-//! sibling that receives such a request holds it, and pings shard 0:
+//! finding the groups on healthy shards. Shard 0 therefore sends each *sibling* (other shard) a copy of the map.
 //!
-//! ```text
-//!   request ──> held ── Ping ──> shard 0 ── Pong ──> forwarded to shard 0, which returns a confirmed map
-//!                └── no Pong in time ──> answered here, from the copy, which is marked as unconfirmed
-//! ```
+//! A sibling that receives such a request *holds* it, and sends shard 0 a `Ping`:
 //!
-//! The request is held rather than forwarded immediately, so that only one shard answers it. The copy names no leaders,
-//! because clients learn the leaders from the members of each group. At most one ping and one copy are in flight for
-//! each sibling, and no copy is sent while the cluster's metadata is unchanged.
+//! * If the `Pong` arrives in time, the sibling forwards the request to shard 0.
+//! * Otherwise the sibling answers the request itself. It uses its copy of the map, which is marked as unconfirmed.
+//!
+//! Holding the request ensures that only one shard answers it. The copy names no leaders, because clients can learn
+//! them from the members of each group. At most one ping and one copy are in flight for each sibling. A copy is
+//! replaced only after the cluster's metadata has changed.
 
 use crate::limits::HOUSEKEEPING_TICKS;
 use crate::shard::control::{SystemGroup, cluster_map};
@@ -39,7 +38,7 @@ const PING_TIMEOUT_TICKS: u64 = 20;
 /// The minimum time between two copies of the map. Building a copy takes work for every group of the cluster.
 const MAP_COPY_TICKS: u64 = 5 * HOUSEKEEPING_TICKS;
 
-/// The state of the fallback. Shard 0 uses `versions`, and the siblings use the other fields.
+/// The state of the fallback on one shard. Shard 0 uses `versions`, and the siblings use the other fields.
 #[derive(Debug, Default)]
 pub(crate) struct MapFallback {
     /// On shard 0: the version of each sibling's copy. A sibling has no entry while a new copy is in flight to it.
@@ -52,8 +51,8 @@ pub(crate) struct MapFallback {
     /// The total size of the held frames. It still includes the frames that were dropped because their connections
     /// closed.
     held_bytes: usize,
-    /// The requesters that will be answered from the copy, grouped by the fields that they requested. The copy is
-    /// encoded once for each set of fields.
+    /// The requesters that will be answered from the copy, grouped by the optional fields of the map that they
+    /// requested. The copy is encoded once for each set of fields.
     due: BTreeMap<MapFields, Vec<Requester>>,
 }
 
@@ -69,8 +68,8 @@ impl MapFallback {
         self.held.retain(|(to, _)| to.connection != connection);
     }
 
-    /// Queues a request for the map, to be answered by `answer_from`. The request was held before, and has since passed
-    /// the access checks.
+    /// Queues a request for the map, to be answered by `answer_from`. Called when this shard handles a held request
+    /// itself, after the request has passed the access checks.
     pub(crate) fn on_map(&mut self, to: Requester, fields: MapFields) {
         self.due.entry(fields).or_default().push(to);
     }
@@ -150,6 +149,7 @@ impl MapFallback {
         }
     }
 
+    /// Stores a copy of the map that shard 0 has sent, and acknowledges it.
     pub(crate) fn on_map_copy<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

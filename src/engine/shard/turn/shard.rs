@@ -4,16 +4,17 @@
 //! for all groups together, so that they share one disk write. A turn never blocks: slow work runs as a *cold task* in
 //! the background, and its result is an input of a later turn.
 //!
-//! ```text
-//!   begin_turn   reads the clock once for the whole turn, and handles the results of cold tasks
-//!   on_*         handles a frame or a completed write: runs the Raft core of each affected group, and carries out
-//!                its effects. If many groups are waiting for the end of the turn, steps 1 and 3 run early
-//!   end_turn     0  ticks go to the groups whose timers are due
-//!                1  appends are sent to followers
-//!                2  the open batch (the records of all groups) is submitted to the disk
-//!                3  committed entries are applied, and responses are sent
-//!                4  steps 1 and 2 are repeated for the work that step 3 caused; messages for peers are flushed
-//! ```
+//! A turn begins with `begin_turn`, which reads the clock and handles the results of cold tasks. The runtime then calls
+//! an `on_*` method for each frame or completed write. These methods run the Raft core of each affected group. Finally,
+//! `end_turn` does the following:
+//!
+//! 1. Passes the ticks to the groups whose timers are due.
+//! 2. Sends appends to followers.
+//! 3. Submits the new log records of all groups to the disk, in one batch.
+//! 4. Applies committed entries, and sends the responses.
+//! 5. Repeats steps 2 and 3 for the work that step 4 caused, and flushes the messages for peers.
+//!
+//! If many groups have work waiting, steps 2 and 4 also run earlier in the turn (see `serve_if_many`).
 //!
 //! *Group 0* (`SystemGroup`) is the Raft group that stores the cluster's metadata. Its replica is on shard 0.
 
@@ -52,7 +53,7 @@ use margay_wire::refusal::Refusal;
 use std::io;
 
 /// A shard: all replicas that run on one core, with their shared log and connections.
-// Most fields hold the state of one component. Their types have private fields, so only that component can look inside.
+// Most fields hold the state of one component of the shard.
 pub struct Shard<S: Environment> {
     pub(crate) groups: Groups,
     pub(crate) context: ShardContext<S>,
@@ -61,16 +62,20 @@ pub struct Shard<S: Environment> {
     pub(crate) manifest: Manifest<S::Disk>,
     /// Handles the requests that form a new cluster.
     pub(crate) founding: Founding,
+    /// This node's copy of the table that lists the cluster's nodes.
     pub(crate) nodes: NodeTableCopy<S::Disk>,
     /// Tracks this node's removal from the cluster.
     pub(crate) leaving: Departure,
     /// Drives the changes to the membership of groups.
     pub(crate) changes: Changes,
     pub(crate) audit: Audit,
+    /// Coordinates changes of the election timeout.
     pub(crate) timeouts: Timeouts,
     // Forced recovery of groups that have lost their quorum
     pub(crate) recovery_ballot: PromisedBallot,
+    /// The progress of the recovery requests that operators have sent to the replicas.
     pub(crate) take_overs: TakeOvers,
+    /// The conflicts between local replicas and other versions of their groups, which recoveries have created.
     pub(crate) histories: OtherHistories,
     // Other components
     pub(crate) membership: Membership,
@@ -84,6 +89,7 @@ pub struct Shard<S: Environment> {
     pub(crate) twins: Twins,
     /// Spreads the leaders of the groups over the nodes.
     pub(crate) balancer: Balancer,
+    /// Whether the shard had log space and memory at the last check.
     pub(crate) space: SpaceStatus,
     pub(crate) operators: OperatorConnections,
     pub(crate) access: Access,
@@ -148,8 +154,8 @@ impl<S: Environment> Shard<S> {
             requests: 0,
             pending_ticks: 0,
 
-            // Makes the first turn read the cluster's versions from group 0 and resume unfinished creations of
-            // replicas.
+            // Starts as `true`, so that the first turn reads the cluster's versions from group 0 and resumes unfinished
+            // creations of replicas.
             has_system_applied: true,
             stop: StopPhase::Running,
         };
@@ -170,8 +176,8 @@ impl<S: Environment> Shard<S> {
         shard
     }
 
-    /// Returns the group for a request, together with the context that all groups share. The group first processes the
-    /// ticks that it has missed, which may send messages.
+    /// Returns the group for a request, together with the context that all groups share. A group receives ticks only
+    /// when it needs them, so it first catches up with the clock, which may send messages.
     ///
     /// Fails if the node belongs to no cluster, or if this shard has no active replica of the group.
     pub(crate) fn group_for_request(
@@ -196,6 +202,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
+    /// Passes the result of a cold task to the component that started the task.
     fn on_cold_done(&mut self, done: ColdResult<S::Disk>) {
         let (groups, context, builds) = (&mut self.groups, &mut self.context, &mut self.builds);
         let repairs = &mut self.repairs;
@@ -269,7 +276,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Passes the result of a read from the log to its replica, and gives the freed read slot to a waiting group.
+    /// Passes the result of a background read from the log to its replica. The number of concurrent reads is limited,
+    /// so this also lets a waiting group start its read.
     fn on_entries_loaded(
         &mut self,
         group: GroupId,
@@ -284,8 +292,8 @@ impl<S: Environment> Shard<S> {
         });
     }
 
-    /// Calls `take` with the replica that started a cold task, unless that replica has been replaced or deleted
-    /// meanwhile.
+    /// Calls `take` with the replica that started a cold task. Does nothing if that replica has been replaced or
+    /// deleted meanwhile.
     fn with_replica(
         &mut self,
         id: GroupId,
@@ -308,6 +316,7 @@ impl<S: Environment> Shard<S> {
             }
         };
         for (at, (id, write)) in durable.iter().enumerate() {
+            // Load the group that is two places ahead into the CPU cache.
             if let Some((later, _)) = durable.get(at + 2) {
                 self.groups.prefetch_for_step(*later);
             }
@@ -334,7 +343,7 @@ impl<S: Environment> Shard<S> {
         }
         self.run_ticks();
         if let Some(error) = self.context.log_failure.take() {
-            // The log rejected a record of this turn, so nothing that remains of the turn may be sent or applied.
+            // The log rejected a record in this turn. Fail now, before anything more is sent or applied.
             self.context.fail(error.into());
             return;
         }
@@ -361,8 +370,9 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Sends appends and applies entries before the end of the turn, if many groups have such work waiting. Their data
-    /// is then still in the CPU caches. Called after inputs that may have given a group work.
+    /// Sends appends and applies entries before the end of the turn, if many groups have such work waiting. Doing the
+    /// work early is faster, because the groups' data is still in the CPU caches. Called after inputs that may have
+    /// given a group work.
     pub(crate) fn serve_if_many(&mut self) {
         self.has_system_applied |= schedule::serve_if_many(&mut self.groups, &mut self.context);
     }
@@ -373,8 +383,8 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Begins a graceful shutdown. From now on, the shard hands over its leaderships, including any that it gains
-    /// later. It pauses the handover while it waits for lost log segments to be rewritten. `is_ready_to_stop` says when
-    /// the process may exit.
+    /// later. If damaged or deleted log segments must be rewritten, the handover waits for that. `is_ready_to_stop`
+    /// says when the process may exit.
     pub fn request_stop(&mut self) {
         self.stop.begin(self.context.alarms.tick());
         self.repairs.check_files(&self.context);
@@ -387,10 +397,10 @@ impl<S: Environment> Shard<S> {
         self.stop != StopPhase::Running
     }
 
-    /// Returns the state of a rewrite of damaged or deleted log segments during a shutdown:
+    /// Returns whether a shutdown is affected by an unfinished rewrite of damaged or deleted log segments:
     ///
-    /// * `Awaited` if the shutdown is waiting for the rewrite.
-    /// * `GivenUp` if that wait has timed out.
+    /// * `Some(Awaited)` if the shutdown is waiting for the rewrite.
+    /// * `Some(GivenUp)` if that wait has timed out.
     /// * `None` otherwise.
     pub fn unfinished_rewrite(&self) -> Option<RewriteStatus> {
         self.stop.rewrite_status()

@@ -1,12 +1,12 @@
-//! Prepares a shard for the end of its process.
+//! Prepares a shard for the shutdown of its node. A shard is one thread, with one log for all its Raft groups.
 //!
-//! A segment (file of the log) may have been deleted or damaged while the node ran. Its contents may then exist only in
-//! the memory of the nodes, and would be lost by a stop. So the shard first checks its files and waits until lost
-//! segments are rewritten. It then waits until other nodes lead its groups. Each phase has a timeout.
+//! A *segment* (a file of the log) may have been deleted or damaged while the node ran. If its data survives only in
+//! memory, stopping the node could lose that data. So a shutdown has three phases, each with a timeout:
 //!
-//! ```text
-//!   Running ── stop requested ──> CheckingFiles ──> Rewriting (if segments are lost) ──> HandingOver ──> ready
-//! ```
+//! 1. `CheckingFiles` waits for a check that the file of each segment exists.
+//! 2. `Rewriting` waits until the data of deleted or damaged segments is written to the log again. This phase ends at
+//!    once if there are no such segments.
+//! 3. `HandingOver` transfers the shard's leaderships to other nodes.
 
 use crate::codes::Code;
 use crate::limits::{STOP_REWRITE_IDLE_TICKS, STOP_REWRITE_TICKS_MAX, STOP_TICKS, STOP_TICKS_MAX};
@@ -14,6 +14,7 @@ use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Groups, ShardContext};
 
+/// How far the shutdown of a shard has come. In each phase, `until_tick` is the tick at which the phase times out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StopPhase {
     Running,
@@ -22,7 +23,8 @@ pub(crate) enum StopPhase {
     },
     Rewriting {
         until_tick: u64,
-        /// The last progress of the log: its total of written bytes, and the tick at which that total was first seen.
+        /// The log's total of written bytes, and the tick at which that total last changed. Used to detect a stalled
+        /// rewrite.
         written: (u64, u64),
     },
     HandingOver {
@@ -53,6 +55,7 @@ impl StopPhase {
         }
     }
 
+    /// Begins the shutdown, unless it has already begun.
     pub(crate) fn begin(&mut self, tick: u64) {
         if *self == Self::Running {
             let until_tick = tick + STOP_TICKS;
@@ -60,8 +63,10 @@ impl StopPhase {
         }
     }
 
-    /// Advances a shutdown that has begun. Unless a rewrite is being awaited, it also asks each leader on the shard to
-    /// hand over. Called periodically.
+    /// Advances a shutdown that has begun. Called periodically.
+    ///
+    /// In the phases `CheckingFiles` and `HandingOver`, each call also tries to transfer the leadership of each group.
+    /// A member whose state machine is applying entries is preferred as the new leader.
     pub(crate) fn advance<S: Environment>(
         &mut self,
         groups: &mut Groups,

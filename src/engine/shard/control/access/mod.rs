@@ -1,20 +1,16 @@
 //! Enforces role-based access control. A *principal* is the name in a TLS certificate, and a *grant* gives it a role in
-//! some keyspaces. Each request is checked here before its handler sees it, unless its principal is exempt from roles,
-//! as nodes and the principals in `security.admin` are.
+//! some keyspaces. A request is checked here before its handler sees it. Nodes, and the principals in the setting
+//! `security.admin`, are exempt from the check.
 //!
 //! Group 0 (the metadata group) stores the grants. Shard 0 reads them from its replica, and sends them to the other
-//! shards:
-//!
-//! ```text
-//!   group 0 ── grants ──> shard 0 ──> all shards: request ── required_role ──> allowed, denied, or retry later
-//! ```
+//! shards. Each shard compares its requests with the grants, using `required_role`. A request is then allowed, denied,
+//! or must be retried later.
 //!
 //! In addition, `replica::owners` lets a session serve only the principal that owns it.
 //!
 //! Invariants:
-//! * After a start, a node knows no grants until its replica of group 0 has caught up with a leader. The replica's
-//!   checkpoint may have roles that were revoked since, and lack roles that were granted since. Meanwhile, requests
-//!   that need a role are refused with `NotReady`.
+//! * After a start, a node knows no grants until its replica of group 0 has caught up with a leader, because the grants
+//!   on its disk may be out of date. Meanwhile, requests that need a role are refused with `NotReady`.
 //! * The grants do not revert to an older state when the node's replica of group 0 is replaced and replays the log.
 
 mod required_role;
@@ -66,11 +62,11 @@ impl Access {
         self.table.is_none() && self.report.expiry_seconds.is_some()
     }
 
-    /// Returns the grants for a proxy that checks the roles of its own callers. Such proxies are the door (for etcd
-    /// clients) and the gateway (for JSON clients).
+    /// Returns the grants for a proxy that checks the roles of its own callers, such as the proxies for etcd clients
+    /// and for JSON clients.
     ///
-    /// The grants are left out if the proxy already has their current revision. A proxy that is itself limited by roles
-    /// sees only the grants that overlap with its own keyspaces.
+    /// The grants are left out if the proxy already has their current revision. If the proxy's own principal is subject
+    /// to roles, the proxy sees only the grants that overlap with its own keyspaces.
     pub(crate) fn callers<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -141,8 +137,8 @@ impl Access {
     /// Enforces the grants in `table` from here on, and closes the connections of each principal that has lost a grant.
     /// Lowering a role closes nothing as long as the principal may still read.
     ///
-    /// Checking future requests would not be enough: sessions receive events without a request, and the opening of a
-    /// session may already be in flight. The clients reconnect, and then have only their remaining roles.
+    /// Checking future requests would not be enough: sessions receive events without a request, and a request to open a
+    /// session may already have passed the check. After the close, the clients reconnect with their remaining roles.
     pub(crate) fn enforce<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -167,7 +163,8 @@ impl Access {
         self.table = Some(table);
     }
 
-    /// Checks a request against the roles of its principal.
+    /// Checks a request against the roles of its principal. Fails with `DENIED` if a role is missing, and with
+    /// `NOT_READY` if the request must be retried later.
     #[inline(never)]
     pub(crate) fn check<S: Environment>(
         &self,
@@ -190,9 +187,9 @@ impl Access {
             None => return Err(NOT_READY),
         };
         if need.is_met(table, &principal.name) {
-            // The node's text log takes operator commands only at a limited rate. Once half of that limit is used,
-            // throttle the administrators of keyspaces. Otherwise they could hide a command from that log and from the
-            // audit in a flood of others.
+            // Operator commands are written to the node's text log and to the audit log only up to a rate limit. A
+            // keyspace's administrator could hide a command by exceeding that limit with other commands. So such
+            // administrators must wait once half of the limit is used.
             let must_wait = matches!(need, RequiredRole::In(_, Role::Admin))
                 && journal::has_many_commands(context)
                 && !RequiredRole::ClusterAdmin.is_met(table, &principal.name);
@@ -204,8 +201,9 @@ impl Access {
     }
 }
 
-/// Proposes an administrator's request to grant or revoke a role to group 0. The request is answered when the entry is
-/// applied.
+/// Proposes a grant or revocation of a role in the Raft log of group 0. The requester gets the answer when the entry is
+/// applied. Fails if the cluster's version (`Rules`) is too old for the change: the role `backup` needs a later version
+/// than the others.
 pub(crate) fn propose_change<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,

@@ -15,8 +15,8 @@ use std::fmt;
 /// The permission that a request requires of its principal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RequiredRole<'a> {
-    /// A valid certificate, but no role. Used for requests that only discover the cluster, for those that will be
-    /// refused anyway, and for keep-alives.
+    /// A valid certificate, but no role. This suffices for keep-alives, for requests that discover the cluster, and for
+    /// requests that will be refused anyway.
     Certificate,
     /// Any role in any keyspace.
     SomeRole,
@@ -60,8 +60,8 @@ impl fmt::Display for RequiredRole<'_> {
 /// Returns the permission that a request requires.
 ///
 /// # Errors
-/// Fails if an operator's request needs a role in the keyspace of a group that has no replica on this shard. The
-/// keyspace is then unknown, and the requester must try another node.
+/// Fails if an operator's request needs a role in a group's keyspace, but this shard has no replica of that group. The
+/// shard then does not know the keyspace, and the requester must try another node.
 pub(super) fn required_role<'a, S: Environment>(
     groups: &'a Groups,
     context: &ShardContext<S>,
@@ -89,7 +89,9 @@ fn keyspace_of(groups: &Groups, group: GroupId) -> Option<&str> {
     Some(group?.identity.description().keyspace())
 }
 
-/// Returns the permission that a client's request requires.
+/// Returns the permission that a client's request requires. Queries need the role `read`. Commands need `write`, except
+/// for the commands of a session that the state machine allows to readers. A `LooseCommand` is a command without a
+/// session.
 ///
 /// A keep-alive names no group, so it needs no role. That is safe because a connection only has sessions in keyspaces
 /// that its principal may read.
@@ -119,6 +121,8 @@ fn role_for_client<'a, S: Environment>(
     role_in_group(groups, group, role)
 }
 
+/// Returns the permission that an operator's request requires. Some requests can either read or change something. They
+/// need a lesser role if the field with the change (such as `raise` or `put`) is `None`.
 fn role_for_operator<'a, S: Environment>(
     groups: &'a Groups,
     context: &ShardContext<S>,

@@ -1,13 +1,15 @@
 //! Plans the membership changes that the cluster makes by itself when nodes join, leave or die.
 //!
-//! Group 0 (the metadata group) stores a placement for each group. The file uses these terms:
+//! Group 0 (the metadata or *system* group) stores a `Placement` for each group. The file uses these terms:
 //!
 //! * The *wanted* members are the nodes on which the group should have replicas.
 //! * The *actual* members are those that the group last reported.
-//! * Members are voters or *passive* (non-voting). `counts` is the desired number of each kind, in that order.
+//! * Members are voters or *passive* (non-voting). `counts` is the pair (desired voters, desired passive members).
 //! * A change is *open* until the group reports that it has the wanted members.
-//! * A placement is *confirmed* if the wanted members were chosen since the last forced recovery of group 0 and of the
-//!   group.
+//! * A *forced recovery* restarts a group that has lost its quorum, and may lose recent changes. A `Ballot` identifies
+//!   such a recovery.
+//! * A placement is *confirmed* if neither group 0 nor the group has had a forced recovery since the wanted members
+//!   were chosen. `Wanted::made_for` holds the ballots of both at the time of the choice.
 //! * A *step* is a message that asks a group to change its members.
 //!
 //! The functions here only compute new wanted members. The leader of group 0 writes them, and `step_queue` then sends
@@ -30,8 +32,9 @@ pub(super) fn system_voters_max(founder_count: u16) -> u16 {
     founder_count.max(SYSTEM_VOTERS)
 }
 
-/// Returns a confirmed `Wanted` record whose members are those that the group has reported. Used when the stored record
-/// (`known`) may be out of date. The counts are never lowered, so the group can only gain replicas as a result.
+/// Returns a confirmed `Wanted` record whose members are the group's actual members. Learners that pass `is_member`
+/// fill any vacancies among the voters. Used when the stored record (`known`) may be out of date. The counts are never
+/// lowered, so the group can only gain replicas as a result.
 ///
 /// `ballot` identifies the last forced recovery of group 0.
 pub(super) fn adopted(
@@ -54,23 +57,23 @@ pub(super) fn adopted(
     wanted.counts.1 = known.counts.1.max(count(&wanted.members.passive));
     wanted.renew.retain(|node| wanted.members.has(*node));
     wanted.made_for = Some((ballot, actual.rank().0));
-    // Open the change if the group may still be following an order from before a forced recovery. An open change causes
-    // a step, which supersedes that order.
+    // The group may still be following a step from before a forced recovery. In that case, open the change: this causes
+    // a new step, which supersedes the old one.
     wanted.is_open = known.is_open || known.made_for.is_some() || ballot != Ballot::default();
     wanted.undo = None;
     wanted
 }
 
 /// Returns the group's `Wanted` record with `members` as an open change. With a `cause`, the record also remembers the
-/// earlier members, so that the change can be undone.
+/// earlier members, so that the change can be undone. If it already remembers some, those are kept.
 pub(super) fn wanted_with(placement: &Placement, members: Members, cause: Option<Cause>) -> Wanted {
     let mut wanted = placement.wanted.clone();
     if let Some(cause) = cause {
         let before = (cause, wanted.members.clone(), wanted.counts);
         wanted.undo.get_or_insert(before);
     }
-    // `renew` lists the nodes whose replica was lost with their data directory. Keep a node listed as long as it is an
-    // actual member, because it may become wanted again.
+    // `renew` lists the nodes whose replica was lost with their data directory. An actual member stays listed even if
+    // it is no longer wanted, because it may become wanted again.
     let is_counted = |node: NodeId| placement.actual.nodes().any(|it| it == node);
     wanted
         .renew
@@ -136,8 +139,8 @@ pub(super) fn plan_all(
     needs
 }
 
-/// Returns the nodes that may have a replica of any group other than group 0. If an unconfirmed group is still expected
-/// to report its members, that could be any node, so all nodes are returned.
+/// Returns the nodes that may have a replica of any group other than group 0. Returns all nodes while an unconfirmed
+/// group is still expected to report its members, because its replicas could be anywhere.
 pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
     let mut is_unknown = false;
@@ -152,6 +155,10 @@ pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSe
 }
 
 /// Returns whether the group should move its wanted replica away from `node`.
+///
+/// A leaving or dead node always loses the replica. A node that is `Away` (down for a while) or has a constraint loses
+/// it only if the choice was tentative. That means that the node is not an actual member yet, and that no operator
+/// ordered the move.
 pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
     let undo = placement.wanted.undo.as_ref();
     let is_named = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));
@@ -166,7 +173,7 @@ pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) ->
 }
 
 /// Chooses a node outside `taken` for one more replica. Prefers a node that already has a replica of the group, because
-/// no data has to be copied there. Otherwise avoids the zones of `others` if possible.
+/// no data has to be copied there. Otherwise it prefers a node that shares no zone (failure domain) with `others`.
 pub(super) fn choose_target(
     placement: &Placement,
     layout: &Layout,
@@ -178,10 +185,16 @@ pub(super) fn choose_target(
     known.or_else(|| layout.choose(placement.group, taken, others))
 }
 
-/// Returns the members that a group other than group 0 should have.
+/// Returns the members that a group other than group 0 should have. Changes nothing if the group has no reachable
+/// quorum.
 ///
-/// In general, a replica stays wanted on its node until another node can take it. Voters that are lost or missing get
-/// the free nodes first. So a leaving node keeps its replica until the group has all its voters without that node.
+/// In general, a replica stays wanted on its node until another node can take it. Free nodes may be scarce, so they are
+/// assigned in this order:
+///
+/// 1. To replace voters that must move and are dead or not yet created.
+/// 2. To add missing voters.
+/// 3. To replace the other members that must move, such as a working replica on a leaving node.
+/// 4. To add missing passive members.
 pub(super) fn group_members(placement: &Placement, layout: &Layout) -> Members {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
     let mut members = wanted.members.clone();
@@ -232,8 +245,8 @@ fn with_substitute(
     }
 }
 
-/// Returns an actual member that can fill a vacancy among the voters while no node can take a new replica. That is a
-/// voter that was about to be removed, or else a passive member.
+/// Returns an actual member that can fill a vacancy among the voters, for use when no node can take a new replica.
+/// Prefers a voter that was about to be removed to a passive member.
 fn substitute_voter(placement: &Placement, layout: &Layout, members: &Members) -> Option<NodeId> {
     let actual = placement.actual.members();
     actual.nodes().find(|node| {
@@ -276,8 +289,9 @@ pub(super) fn filled(
 
 /// Returns the members that group 0 should have. Every node is a member, but only some vote.
 ///
-/// A new node begins as a passive member. A leaving node gives up its vote once it is not in `busy`, the set of nodes
-/// that may still have replicas of other groups.
+/// A new node begins as a passive member. A leaving node keeps its vote as long as it is in `busy`, the set of nodes
+/// that may still have replicas of other groups. A voter is replaced if it is dead, or if another node spreads the
+/// voters better over the zones.
 pub(super) fn system_members(
     system: &Placement,
     layout: &Layout,
@@ -330,8 +344,9 @@ pub(super) fn system_members(
 /// Returns the largest subset of `voters` that keeps a majority after the loss of any one zone, or `None` if there is
 /// no such subset.
 ///
-/// Within a zone, a wanted voter is kept in preference to an actual voter. The actual voters lag behind, so preferring
-/// them would undo a change that is in progress.
+/// Removes one voter at a time from the most crowded zone, unreachable voters first. Among the rest, being a wanted
+/// voter counts for more than being an actual voter. The actual voters lag behind, so preferring them would undo a
+/// change that is in progress.
 fn surviving_any_zone(
     layout: &Layout,
     voters: &[NodeId],
@@ -345,7 +360,7 @@ fn surviving_any_zone(
             (
                 in_zone(*node),
                 !layout.answers(*node),
-                // A node that is out of space cannot become a voter.
+                // A node that is out of space cannot become a voter, so remove it early unless it already votes.
                 layout.liveness(*node) == Liveness::Full && !actual.voters.contains(node),
                 !wanted.voters.contains(node),
                 !actual.voters.contains(node),

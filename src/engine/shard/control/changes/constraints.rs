@@ -1,11 +1,11 @@
 //! Tracks why a node cannot take a replica of a particular group, although the node is reachable and has disk space.
 //! The leader of group 0 (the metadata group) needs this when it chooses the members of groups. There are two reasons:
 //!
-//! * The node's binary lacks the group's state machine, or the required version of it. Each node lists its machines
-//!   when it connects.
-//! * The node's shard has no free *slot*: its log can hold no more groups. Group 0 cannot compute that, because removed
-//!   replicas leave tombstones that still occupy slots. So the shard reports the lack of a slot when it is invited
-//!   (asked by a group's leader) to create a replica.
+//! * The node's binary lacks the group's state machine, or the required version of it. When a node connects, it sends
+//!   its *offers*: the machines and versions that it supports.
+//! * The node's shard has no free *slot*: its log can hold no more groups. Group 0 cannot count the free slots itself,
+//!   because the tombstones of removed replicas occupy slots too. Instead, the shard reports that it has no slot when a
+//!   group's leader *invites* it to create a replica.
 
 use super::layout::{Constraint, Layout};
 use super::{Offers, PlacementDriver};
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 const NO_SLOT_TICKS: u64 = 1_000;
 
 impl Changes {
-    /// Records the machines and versions that a peer's binary supports, and requests a new plan.
+    /// Records the offers of a peer, and makes the leader of group 0 plan the members of the groups again.
     pub(crate) fn on_machine_offers(&mut self, node: NodeId, offers: Vec<MachineOffer>) {
         self.offers.insert(node, offers);
         if let Some(driver) = &mut self.driver {
@@ -28,7 +28,8 @@ impl Changes {
         }
     }
 
-    /// Records that `node` was invited to create a replica of `group`, but has no free slot.
+    /// Records that `node` was invited to create a replica of `group`, but has no free slot. A new report causes a new
+    /// plan.
     pub(crate) fn on_no_slot<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -46,8 +47,8 @@ impl Changes {
 
 /// Marks in `layout` that `groups` cannot be placed on nodes whose binary lacks the state machine `name`.
 ///
-/// The binary must support `version`, or the version in force in the cluster if that is higher. If both are 0, any
-/// version will do.
+/// The required version is the higher of `version` and the version of that machine that the cluster currently uses. If
+/// both are 0, any version will do.
 pub(super) fn exclude_without_machine<S: Environment>(
     context: &ShardContext<S>,
     offers: &Offers,

@@ -18,11 +18,11 @@ use margay_wire::admin::system::{Directory, KeyspaceFound};
 use margay_wire::admin::{CensusRequest, KeyspaceCreate, KeyspaceRefusal, NodeState};
 use margay_wire::refusal::Refusal;
 
-/// The number of voters that each group should eventually have, and the nodes of each group's first members.
+/// A pair of the number of voters that each group should eventually have, and the first members of each group.
 pub(super) type FirstMembers = (u16, Vec<Vec<NodeId>>);
 
-/// Chooses the members for `groups` new groups, whose ids start at `first`. A majority of each group's members is on
-/// reachable nodes. If `replicas` is 0, the default number is used, capped by the size of the cluster.
+/// Chooses the members for `groups` new groups, whose ids start at `first`. Fails unless a majority of each group's
+/// members is on reachable nodes. If `replicas` is 0, the default number is used, capped by the size of the cluster.
 pub(super) fn first_members(
     mirror: &PlacementMirror,
     layout: &mut Layout,
@@ -38,9 +38,9 @@ pub(super) fn first_members(
     let max = node_count.min(VOTERS_MAX);
     let max = max.min((2 * live_count).saturating_sub(1).max(live_count));
     let (wanted, count) = match usize::from(replicas) {
-        // Derive the default from the size of the cluster. A cluster that has lost nodes should not get smaller groups,
-        // so the wanted voter counts of the existing groups are a lower bound for that size. The new groups then get
-        // their missing replicas later, like the existing ones.
+        // The default is capped by the size of the cluster. But a cluster that has lost nodes should not get smaller
+        // groups. So the size counts as at least the largest number of voters that an existing group should have. The
+        // new groups may then start with too few replicas, and get the others later.
         0 => {
             let lacking = mirror
                 .user_groups()
@@ -71,8 +71,12 @@ pub(super) fn first_members(
 }
 
 impl Changes {
-    /// Builds the command that creates a new keyspace, with the members of its groups. The caller must propose the
-    /// command at once, because this function assumes that it gets the next log index.
+    /// Builds the command that creates a new keyspace, by adding the members of its groups to `found`, the user's
+    /// request with its settings. The caller must propose the command at once, because this function assumes that the
+    /// command gets the next log index.
+    ///
+    /// The inner error means that the keyspace cannot be placed as requested. The outer error means that this node
+    /// cannot decide now.
     pub(crate) fn place_keyspace<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -107,8 +111,8 @@ impl Changes {
         // the node gets a binary that has the machine.
         let place = |it| first_members(&driver.mirror, it, first, groups, replicas);
         let placed = place(&mut fit).or_else(|_| place(&mut layout));
-        // A new leader, as in a newly formed cluster, may not have heard from all nodes yet. Let the requester retry,
-        // unless the groups get a replica on every candidate node anyway.
+        // A new leader of group 0 may not have heard from all nodes yet, and would wrongly avoid the silent ones. So
+        // let the requester retry. That is unnecessary if the groups get a replica on every candidate node anyway.
         let is_new = system.context.alarms.tick() < driver.since_tick + DOWN_TICKS;
         let has_all = |(_, members): &FirstMembers| {
             members[0].len() == layout.first_member_candidates().count()
@@ -144,6 +148,9 @@ impl Changes {
 /// Checks a new keyspace in a cluster whose version (`Rules`) is below 6. In such a cluster, the state machine of group
 /// 0 places each group on consecutive nodes, whether or not they are reachable. Refuses the keyspace if a group would
 /// have no reachable quorum.
+///
+/// To predict the placement, this function needs the next group id. It takes the existing groups from the `Directory`,
+/// and the deleted ones from the answer to a `CensusRequest`.
 pub(crate) fn check_consecutive_placement<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     request: &KeyspaceCreate,
@@ -185,7 +192,7 @@ mod tests {
     use super::super::samples::{Sample, members};
     use super::*;
 
-    /// Consecutive nodes by the group's id used 6 of the 14 shards of each.
+    /// Placing each group on consecutive nodes, by its id, would use only 6 of each node's 14 shards.
     #[test]
     fn replicas_and_leaders_are_even_over_shards() {
         let mut sample = Sample::new(7, 14);

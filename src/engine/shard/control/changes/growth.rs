@@ -1,15 +1,18 @@
 //! Adds voters to groups as nodes join, if the operator did not choose the groups' number of replicas.
 //!
 //! A keyspace that is created in a cluster of one node gets one replica. Without this module it would keep that single
-//! copy in a cluster of any size. Group 0 (the metadata group) stores a replica target for such groups, and they grow
-//! towards it.
+//! copy in a cluster of any size. Group 0 (the metadata group) stores a *replica target* for such groups, and they grow
+//! towards it. `Wanted` holds the members that a group should have now, and `counts.0` is their number of voters.
 //!
 //! A group grows only to an odd number of voters, or to its target, because an even number survives no more failures
-//! than the odd number below it. So a second node adds no replica. That also lets a cluster of one node move to another
-//! host, where a new node joins and the old one leaves: the number of voters would not fall again by itself.
+//! than the odd number below it. So a second node adds no replica.
 //!
-//! The change has the cause [`Cause::Refill`] and remembers the earlier number of voters. Therefore `margay health`
-//! does not report the new replicas as missing while they catch up.
+//! This rule also helps to move a cluster of one node to another host, by adding a node and removing the old one. If
+//! the groups had grown to two voters meanwhile, they would lack a voter from then on.
+//!
+//! Growth is recorded as a membership change with the cause [`Cause::Refill`], together with the earlier number of
+//! voters. From that record, `margay health` knows that the new replicas are catching up, and does not report them as
+//! missing.
 
 use super::automatic::{filled, wanted_with};
 use super::layout::Layout;
@@ -67,7 +70,8 @@ pub(super) fn is_growing(placement: &Placement) -> bool {
     matches!(placement.wanted.undo, Some((Cause::Refill, ..)))
 }
 
-/// Returns the edits that raise the replica targets of `groups` to `replicas`. A group without a target is left alone.
+/// Returns the edits that raise the replica targets of `groups` to `replicas`. Skips a group that has no target, or
+/// whose target is high enough. Fails if `replicas` exceeds `VOTERS_MAX`.
 pub(super) fn raise_targets(
     mirror: &PlacementMirror,
     groups: &[GroupId],
@@ -110,7 +114,7 @@ mod tests {
 
     const GROUP: GroupId = GroupId::new(1);
 
-    /// Returns a cluster of this many nodes, with one group that has one replica and this target.
+    /// Returns a cluster of `node_count` nodes, with one group that has one replica and the replica target `target`.
     fn with_target(node_count: u16, target: u16) -> Sample {
         let mut sample = Sample::new(node_count, 1);
         sample.add(&nodes(&[1]));
@@ -136,7 +140,7 @@ mod tests {
         }
     }
 
-    /// A count that rose for such a node would report a lost replica after the node is removed again.
+    /// If such a node raised the number of voters, its later removal would make a replica appear to be lost.
     #[test]
     fn a_node_that_cannot_take_a_replica_does_not_count() {
         for state in [NodeState::Joining, NodeState::Draining, NodeState::Leaving] {
@@ -163,7 +167,8 @@ mod tests {
         }
     }
 
-    /// The verb waits for its own change, and an operator must be able to end a growth that is stuck.
+    /// An operator's change of the replica count replaces a growth in progress. The operator's command waits for its
+    /// own change, and it must be able to end a growth that is stuck.
     #[test]
     fn an_alteration_takes_over_a_growth_that_is_under_way() {
         for (replicas, voters) in [(3, &[1, 2, 3][..]), (1, &[1])] {

@@ -1,7 +1,7 @@
 //! Models the load of each node, and chooses the node for a new replica. The leader of group 0 (the metadata group)
 //! builds a `Layout` whenever it plans membership changes. The model counts each group's *wanted* members: the nodes on
-//! which the group should have replicas, whether or not they exist yet. It also counts each group's *preferred leader*,
-//! the member that should lead it.
+//! which the group should have replicas, even if those replicas do not exist yet. It also counts each group's
+//! *preferred leader*, the member that should lead it.
 //!
 //! Load is counted per shard (core), not only per node. On each node, a group lives on the shard whose number is the
 //! group id modulo the node's number of shards. If only nodes were balanced, a node could get just the groups with even
@@ -63,14 +63,15 @@ impl NodeLoad {
         group.number() as usize % self.shards.len()
     }
 
+    /// Returns the number of replicas on the shard where `group` lives or would live.
     fn load(&self, group: GroupId) -> usize {
         self.shards[self.shard_of(group)].0
     }
 
-    /// Divides a node-wide load by the node's number of shards, and returns a fixed-point number.
+    /// Returns the node's load per shard, as a fixed-point number.
     ///
-    /// `halves` is twice the number of replicas or leaders. Callers pass `2 * n - 1` for the node's `n`th replica or
-    /// leader, which is the midpoint between the loads without and with it.
+    /// `halves` is the node's number of replicas or leaders, in units of one half. For the node's `n`th replica or
+    /// leader, callers pass `2 * n - 1`. That stands for `n - 0.5`, midway between the load before and after adding it.
     fn weight(&self, halves: usize) -> usize {
         (halves << 16) / self.shards.len()
     }
@@ -83,8 +84,8 @@ impl NodeLoad {
 /// * The node's average number of replicas per shard.
 type PlacementCost = (usize, usize, usize);
 
-/// The nodes of the cluster with their loads, sorted by node number. If a node was replaced, only its replacement
-/// appears under that number.
+/// The nodes of the cluster with their loads, sorted by node number. A replacement node takes over the number of the
+/// node that it replaces, and only the replacement is listed.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     node_loads: Vec<NodeLoad>,
@@ -94,8 +95,9 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Builds the layout from the nodes and the wanted members in `mirror`. `shard_groups_max` is the maximum number of
-    /// replicas on one shard.
+    /// Builds the layout from the nodes and the wanted members in `mirror`, a copy of the state of group 0.
+    /// `shard_groups_max` is the maximum number of replicas on one shard. `rules` is the cluster's version, which
+    /// affects the default preferred leaders.
     pub(super) fn new(
         mirror: &PlacementMirror,
         liveness: impl Fn(NodeId) -> Liveness,
@@ -149,13 +151,13 @@ impl Layout {
         self.node_loads.get(self.position(node)?)
     }
 
-    /// Returns all nodes in the node table with their states, including nodes that are gone.
+    /// Returns all nodes that group 0 lists, with their states. This includes nodes that are gone from the cluster.
     pub(super) fn nodes(&self) -> impl Iterator<Item = (NodeId, NodeState)> {
         self.node_loads.iter().map(|host| (host.node, host.state))
     }
 
-    /// Returns the state of a node, or `None` if the node table lacks it. After a forced recovery of group 0, other
-    /// groups may have members on nodes that the table lacks.
+    /// Returns the state of a node, or `None` if group 0 does not list it. Groups can have members on unlisted nodes
+    /// after group 0 has lost data in a forced recovery.
     pub(super) fn state(&self, node: NodeId) -> Option<NodeState> {
         self.host(node).map(|host| host.state)
     }
@@ -193,6 +195,7 @@ impl Layout {
         self.constraints.get(&(group, node))
     }
 
+    /// Returns whether the node and its shard have capacity for a replica of `group`, and no constraint excludes it.
     fn has_slot(&self, host: &NodeLoad, group: GroupId) -> bool {
         host.load(group) < self.shard_groups_max
             && host.replica_count < GROUPS_PER_NODE_MAX
@@ -251,6 +254,8 @@ impl Layout {
         })
     }
 
+    /// Returns the best node for a new replica of `group`, among the nodes that pass `may` and have capacity. Better
+    /// liveness counts first, then being active, and then the criteria of `PlacementCost`.
     fn best(
         &self,
         group: GroupId,
@@ -274,8 +279,8 @@ impl Layout {
         best.map(|host| host.node)
     }
 
-    /// Returns the nodes that can be first members of a new group. A joining node does not create replicas of new
-    /// groups yet, and a leaving node should not get any.
+    /// Returns the nodes that can be members of a new group from its creation: the active and the draining nodes. A
+    /// joining node does not create replicas of new groups yet, and a leaving node should not get any.
     pub(super) fn first_member_candidates(&self) -> impl Iterator<Item = NodeId> {
         let node_loads = self
             .node_loads
@@ -284,9 +289,9 @@ impl Layout {
         node_loads.map(|host| host.node)
     }
 
-    /// Chooses `count` nodes for a new group, in the order of their replica numbers, and adds their replicas to the
-    /// load. Nodes that are draining or down are taken only if too few others are left. Returns `None` if too few nodes
-    /// have capacity.
+    /// Chooses `count` nodes for a new group, and adds their replicas to the load. The replicas will be numbered in the
+    /// order of the result. Nodes that are draining, full or down are taken only if too few others are left. Returns
+    /// `None` if too few nodes have capacity.
     pub(super) fn place(&mut self, group: GroupId, count: usize) -> Option<Vec<NodeId>> {
         let mut nodes = Vec::new();
         while nodes.len() < count {
@@ -295,9 +300,9 @@ impl Layout {
             nodes.push(best);
         }
         nodes.sort_unstable();
-        // The preferred leader is a position in the list, derived from the group id. Put the node whose shard leads the
-        // fewest groups at that position. This is unnecessary if every group is on all nodes, because the group ids
-        // then spread the leaders.
+        // The node at a certain position in the list becomes the preferred leader, and the group id determines that
+        // position. Put the node whose shard leads the fewest groups there. If the group is on all candidate nodes,
+        // skip this: consecutive group ids then spread the leaders evenly.
         if self.first_member_candidates().count() > count {
             let preferred = self.preferred(group, &nodes);
             let leads = |at: &usize| {
@@ -329,7 +334,8 @@ impl Layout {
         preferred_position(group, voters.len(), common_shard_count(self.rules, counts))
     }
 
-    /// Returns the node that this layout counts as the preferred leader of a group.
+    /// Returns the preferred leader of a group. That is the explicitly chosen node, if there is one and it is a wanted
+    /// voter. Otherwise it is the current voter at the default position.
     pub(super) fn leader_of(
         &self,
         mirror: &PlacementMirror,
@@ -397,6 +403,7 @@ impl Layout {
     }
 }
 
+/// Returns whether the node is active, is reachable and has space.
 fn is_ready(host: &NodeLoad) -> bool {
     (host.state, host.liveness) == (NodeState::Active, Liveness::Live)
 }

@@ -1,12 +1,13 @@
-//! Evens out the preferred leaders of groups, as the last part of a rebalancing. A group's preferred leader is the
-//! member to which its leadership returns, so that leaders are spread over the nodes.
+//! Evens out the preferred leaders of groups, as the last part of a rebalancing that an operator has requested. A
+//! group's *preferred leader* is the member that should lead it whenever possible.
 //!
 //! By default the preferred leader is the voter at a fixed position in the list of voters, which is ordered by replica
-//! number. That order is balanced only when the group is created. A moved replica gets the highest number, so after
-//! moves some nodes would lead several times as many groups as others.
+//! number. When a group is created, the list is arranged so that the leaders are spread evenly. But a moved replica
+//! gets the highest number, which reorders the list. After many moves, some nodes would lead several times as many
+//! groups as others.
 //!
-//! This module therefore chooses each leader explicitly, by node. Group 0 (the metadata group) stores the choices, and
-//! `replica::leader_balance` transfers the leadership, which copies no data.
+//! This module therefore names a node as the preferred leader where the default is not good enough. Group 0 (the
+//! metadata group) stores these choices. `replica::leader_balance` then transfers the leadership, which copies no data.
 
 use super::layout::Layout;
 use super::mirror::PlacementMirror;
@@ -15,8 +16,8 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::Wanted;
 use std::collections::BTreeMap;
 
-/// The maximum number of passes over all groups in one request. The operator repeats the request until it finds nothing
-/// to do.
+/// The maximum number of passes over all groups in one rebalancing request. If that is not enough, the operator's next
+/// request continues the work.
 const PASSES_MAX: usize = 6;
 
 /// One group whose preferred leader may change.
@@ -25,7 +26,8 @@ struct LeaderChoice<'a> {
     /// The voters after the planned moves.
     voters: &'a [NodeId],
     leader: NodeId,
-    /// The node that the group would prefer after the moves without a new choice. `None` if that is unknown.
+    /// The node that would be the preferred leader after the moves if this module changed nothing. `None` if that is
+    /// unknown.
     implied: Option<NodeId>,
 }
 
@@ -47,7 +49,8 @@ pub(super) fn even_out(
                 group,
                 voters: &moved.unwrap_or(&placement.wanted).members.voters,
                 leader,
-                // A move changes the order of the voters, so the default position may then name another node.
+                // A move reorders the voters. So for a moved group, the preferred leader is known only if it was chosen
+                // explicitly.
                 implied: moved.map_or(Some(leader), |_| mirror.preferred_leader(group)),
             });
         }
@@ -69,11 +72,12 @@ pub(super) fn even_out(
 }
 
 impl LeaderChoice<'_> {
-    /// Returns the voter that should replace the current leader, if any. That is the least loaded voter, preferring
-    /// those that are fit to lead.
+    /// Returns the voter that should replace the current leader, if any. The candidate is the least loaded voter,
+    /// preferring those that are fit to lead. It replaces the leader in two cases:
     ///
-    /// The leader is replaced if it is no longer a voter, or if a fit voter would have a lower load. The second kind of
-    /// change makes the cluster more even, so it cannot repeat forever.
+    /// * The leader is no longer a voter.
+    /// * The candidate is fit, and would have a lower load than the leader has now. Each such change makes the cluster
+    ///   more even, so the changes cannot go on forever.
     fn better_leader(&self, layout: &Layout) -> Option<NodeId> {
         let loads = self.voters.iter().map(|node| {
             let is_unfit = !layout.can_lead(*node, self.group);

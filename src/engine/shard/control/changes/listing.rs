@@ -1,9 +1,16 @@
 //! Lists the membership changes that are in progress, and explains why any of them is stuck. `margay change list` and
 //! `margay health` show the result.
 //!
-//! A change has no record of its own. It is derived from the node table and the placements in group 0 (the metadata
-//! group). A placement holds a group's *wanted* members, which it should have, and the *actual* members that it last
-//! reported. A change is identified by its `Cause`, such as the leave of one node, and can involve many groups.
+//! A change has no record of its own. It is derived from the list of nodes and the *placements*, which group 0 (the
+//! metadata group) stores. A placement holds a group's *wanted* members, which it should have, and the *actual* members
+//! that it last reported.
+//!
+//! A change is identified by its `Cause`, such as the leave of one node, and can involve many groups. Two causes need
+//! an explanation:
+//!
+//! * `Refill`: groups get members that they lack, or return to their earlier members after a cancelled change.
+//! * `Survey`: group 0 asks the groups for their members, after an upgrade or a forced recovery. Until a group has
+//!   answered, its placement is not *confirmed*.
 
 use super::automatic::{busy_nodes, differs, group_members, system_members};
 use super::growth;
@@ -53,15 +60,16 @@ pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQue
         }
         count(cause, GroupId::SYSTEM, obstacle);
     }
-    // A joining or replacement node gets its replica of group 0 first. While that is stuck, all other groups of the
-    // change are stuck too.
+    // A joining or replacement node gets its replica of group 0 before any other replica. If group 0 is stuck, count
+    // all groups of the change as stuck.
     for (cause, obstacle) in first_steps {
         all.entry(cause).and_modify(|it| {
             it.stuck_count = it.left_count;
             it.stuck = Some((GroupId::SYSTEM, obstacle));
         });
     }
-    // A leaving node leaves group 0 last. So group 0 is stuck if all other groups of the change are stuck.
+    // A leaving node gives up its replica of group 0 last. If all other groups of the change are stuck, count group 0
+    // as stuck too.
     for cause in last_steps {
         let change = all
             .get_mut(&cause)
@@ -71,8 +79,8 @@ pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQue
     all.into_values().collect()
 }
 
-/// Returns the reasons why the members of group 0 are changing. Each comes with the node that must be reachable for the
-/// change to proceed, if there is one.
+/// Returns the causes for which the members of group 0 are changing. A cause is paired with a node if the change can
+/// proceed only while that node is reachable.
 fn system_causes(
     mirror: &PlacementMirror,
     layout: &Layout,
@@ -106,12 +114,15 @@ fn system_causes(
     causes
 }
 
+/// Returns whether `members` has fewer voters than `counts.0`, or fewer passive (non-voting) members than `counts.1`.
 fn is_short(members: &Members, counts: (u16, u16)) -> bool {
     members.voters.len() < counts.0.into() || members.passive.len() < counts.1.into()
 }
 
-/// Returns whether a group has fewer voters than it should have. Voters on nodes that are gone count as missing. While
-/// the group's number of replicas is being raised, the earlier number applies.
+/// Returns whether a group with a confirmed placement has fewer voters than it should have. A voter counts as missing
+/// if its node has been taken out of the cluster.
+///
+/// While a change raises the wanted number of voters, the comparison uses the number from before that change.
 pub(super) fn lacks_voter(mirror: &PlacementMirror, placement: &Placement) -> bool {
     let wanted = &placement.wanted;
     let before = wanted.undo.as_ref().map_or(u16::MAX, |(.., it)| it.0);
@@ -125,8 +136,8 @@ pub(super) fn lacks_voter(mirror: &PlacementMirror, placement: &Placement) -> bo
     mirror.is_confirmed(placement) && voters.count() < wanted.counts.0.min(before).into()
 }
 
-/// Returns whether a node is gone from the cluster. Such a node stays a wanted member while no other node can take its
-/// replica. An example is a replacement node that was removed again.
+/// Returns whether a node has been taken out of the cluster. Such a node can still be a wanted member of a group, if no
+/// other node can take over its replica.
 fn is_gone(layout: &Layout, node: NodeId) -> bool {
     layout.state(node) == Some(NodeState::Gone)
 }
@@ -158,7 +169,8 @@ fn causes(mirror: &PlacementMirror, layout: &Layout, placement: &Placement) -> V
     causes
 }
 
-/// Returns the obstacle that currently makes it useless to ask the group to change its members, if there is one.
+/// Returns the obstacle, if any, that would keep the group from changing its members if it were asked now. Examples are
+/// a lost quorum, and a new voter whose node is down or full.
 pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Obstacle> {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
     if !layout.has_quorum(&actual.voters) {

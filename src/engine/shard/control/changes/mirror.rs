@@ -1,10 +1,12 @@
-//! Caches the placements of all groups on the leader of group 0 (the metadata group). A placement holds a group's
-//! *wanted* members, which it should have, and the *actual* members that it last reported. The driver
-//! (`PlacementDriver`) plans membership changes from this cache.
+//! Holds the *mirror*: a cache of the placements that group 0 (the metadata group) stores. A placement holds a group's
+//! *wanted* members, which it should have, and the *actual* members that it last reported. The `PlacementDriver` runs
+//! on the leader of group 0, and plans membership changes from the mirror.
 //!
-//! Placements normally change only through the driver's own edits, so the cache does not have to be reloaded after each
-//! entry. The driver rereads just the groups that it has edited. After the first read, it rereads all groups only if a
-//! keyspace was created or deleted, or a node was replaced.
+//! Placements normally change only through the driver's own edits. After the first read, the driver therefore rereads
+//! only the placements of group 0 and of the groups that it has edited. It rereads all placements if a keyspace was
+//! created or deleted, or a node was replaced.
+//!
+//! A *forced recovery* restarts a group that has lost its quorum. Each one has a unique number, its *ballot*.
 
 use super::PlacementDriver;
 use super::automatic::{adopted, system_voters_max};
@@ -23,9 +25,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The driver's cached copy of the nodes, settings, placements and policies in group 0.
 #[derive(Default)]
 pub(super) struct PlacementMirror {
-    /// The applied position of group 0 at the last read, or `None` before the first read.
+    /// The log position that group 0 had applied when it was last read. `None` before the first read.
     read: Option<Revision>,
-    /// The last answer of group 0. Its placements have been moved to `placements`.
+    /// The result of the last read, with the nodes and the settings. Its placements have been moved to `placements`.
     list: PlacementList,
     placements: BTreeMap<GroupId, Placement>,
     policies: Policies,
@@ -38,6 +40,7 @@ pub(super) struct PlacementMirror {
 }
 
 impl PlacementMirror {
+    /// Returns the rows of the cluster's node table, including those of nodes that are no longer in the cluster.
     pub(super) fn rows(&self) -> &[NodeRow] {
         &self.list.rows
     }
@@ -50,6 +53,7 @@ impl PlacementMirror {
         setting.among(self.settings()).unwrap_or(setting.default_ms)
     }
 
+    /// Returns the id that the next new group will get.
     pub(super) fn next_group(&self) -> u32 {
         self.list.next_group
     }
@@ -86,20 +90,20 @@ impl PlacementMirror {
         self.read.as_ref().map_or(Index::ZERO, |read| read.index)
     }
 
-    /// Returns the history of group 0: the list of its forced recoveries.
+    /// Returns the list of the forced recoveries of group 0.
     pub(super) fn history(&self) -> History {
         let read = self.read.as_ref();
         read.map_or(History::FIRST, |read| read.history.clone())
     }
 
-    /// Returns the ballot (the unique number) of the last forced recovery of group 0, or the default if there was none.
+    /// Returns the ballot of the last forced recovery of group 0, or the default ballot if there was none.
     pub(super) fn ballot(&self) -> Ballot {
         let read = self.read.as_ref();
         read.map_or_else(Ballot::default, |read| last_ballot(&read.history))
     }
 
-    /// Returns whether a group's wanted members were chosen since the last forced recovery of group 0 and of the group
-    /// itself. If not, the wanted members may be stale, and no replica may be moved or removed because of them.
+    /// Returns whether a group's wanted members are newer than the last forced recovery of group 0, and than the last
+    /// one of the group itself. Otherwise they may be stale, and must not cause a replica to be moved or removed.
     pub(super) fn is_confirmed(&self, placement: &Placement) -> bool {
         placement.wanted.made_for == Some((self.ballot(), placement.actual.rank().0))
     }
@@ -118,6 +122,7 @@ impl PlacementMirror {
         self.is_changed
     }
 
+    /// Records that the driver is planning from the current contents of the mirror. Clears `is_changed`.
     pub(super) fn on_planned(&mut self) {
         self.is_changed = false;
     }
@@ -128,10 +133,11 @@ impl PlacementMirror {
         self.edited.extend(groups);
     }
 
-    /// Updates the cache with a `list` that was read from group 0. `system` holds the actual members of group 0 itself.
+    /// Updates the mirror with a `list` that was read from group 0. `system` holds the actual members of group 0
+    /// itself.
     ///
-    /// Returns `true` on the first read, and whenever anything other than the placements has changed, such as the
-    /// nodes, the settings or the set of groups.
+    /// Returns `true` on the first read, and if `list` differs from the previous one in more than its placements: for
+    /// example in the nodes or the settings.
     pub(super) fn update(
         &mut self,
         read: Revision,
@@ -157,8 +163,9 @@ impl PlacementMirror {
         is_new
     }
 
-    /// Fills in the placement of group 0 from its Raft configuration. The leader knows the members of its own group, so
-    /// a cluster whose nodes never change writes no entry about them.
+    /// Fills in the placement of group 0 itself. `actual` comes from the leader's own Raft configuration, which saves
+    /// writing a log entry about it. Unless the stored wanted members pass `is_confirmed`, they are derived from
+    /// `actual`.
     fn complete_system(&self, system: &mut Placement, actual: Actual) {
         system.actual = actual;
         system.wanted.counts = (system_voters_max(self.list.founder_count), 0);
@@ -194,7 +201,7 @@ fn actual_of(group: &Group) -> Actual {
 }
 
 impl PlacementDriver {
-    /// Updates the cache with the entries that group 0 has applied since the last call.
+    /// Updates the mirror if group 0 has applied entries since the last call.
     pub(super) fn refresh_mirror<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,

@@ -1,26 +1,28 @@
 //! The placement driver, which decides on which nodes the replicas of each group live. It runs on the leader of group 0
 //! (the metadata group).
 //!
-//! Nodes join, leave and die, and operators order moves, so the members of groups must change. Group 0 stores the
-//! *wanted* members of each group, and the *actual* members that the group's leader last reported. The driver *plans*
-//! the wanted members. Where the actual members differ, it sends the group's leader a *step*: a message that asks the
-//! group to move towards the wanted members, and to report back.
+//! The members of groups must change when nodes join, leave or die, and when operators order moves. For each group,
+//! group 0 stores a *placement*. It holds the *wanted* members, and the *actual* members that the group's leader last
+//! reported. A change has three stages:
 //!
-//! ```text
-//!   new keyspaces ─> first_members ─────┐
-//!   operators ─> requests ─> orders ────┼─> wanted members ──> step_queue ──> leader of each group
-//!   node states ─> automatic, growth ───┘     in group 0                              │
-//!                                           actual members <── reports <──────────────┘
-//! ```
+//! 1. The driver *plans*: it chooses the wanted members, and writes them to group 0. The modules `first_members` (for
+//!    new keyspaces), `orders` (for operators), `automatic` and `growth` make the choice. *Growth* raises a group's
+//!    number of voters as nodes join.
+//! 2. `step_queue` sends the group's leader a *step*: a message that asks it to move towards the wanted members.
+//! 3. That leader reports back, and `reports` records the actual members in group 0.
 //!
-//! `mirror` caches the state of group 0, `layout` models the load of the nodes, and `constraints` tracks which nodes
-//! cannot take a group. `layout`, `automatic`, `growth`, `orders`, `leaders` and `listing` only compute, and send
-//! nothing. While the wanted and the actual members agree, the driver only watches which nodes are reachable.
+//! `requests` is the entry point for operators. `mirror` caches the state of group 0, `layout` models the load of the
+//! nodes, and `constraints` tracks which nodes cannot take a group. `leaders` chooses preferred leaders, and `listing`
+//! lists the changes in progress. While the wanted and the actual members agree, the driver only watches which nodes
+//! are reachable.
+//!
+//! `layout`, `automatic`, `growth`, `orders`, `leaders` and `listing` only compute, and send nothing.
 //!
 //! Invariants:
 //! * All durable state is in group 0, so the next leader continues where this one stopped.
-//! * After a forced recovery, the wanted members may be stale. A group is first asked for its actual members, and no
-//!   replica of it is moved or removed until it has answered.
+//! * A *forced recovery* restarts a group that has lost its quorum, and may leave the wanted members stale. The driver
+//!   then asks each affected group for its actual members. It moves or removes no replica of that group until it has
+//!   the answer.
 
 mod automatic;
 mod constraints;
@@ -54,14 +56,14 @@ use step_queue::StepQueue;
 
 pub(crate) use first_members::check_consecutive_placement;
 
-/// The time, in ticks of 10 ms, without a heartbeat from a node after which it counts as down. A longer election
-/// timeout extends it.
+/// A node counts as down after this many ticks (of 10 ms) without a heartbeat from it. The time is extended if the
+/// cluster has a longer election timeout.
 const DOWN_TICKS: u64 = 100;
-/// The time of silence after which a node counts as away. A replica that was to move to such a node goes to another
-/// node instead, unless an operator chose the target.
+/// A node counts as `Liveness::Away` after it has been down for this many ticks. A replica that was to move to such a
+/// node goes to another node instead, unless an operator chose the target.
 const AWAY_TICKS: u64 = 3_000;
-/// The minimum interval between routine plans while groups are changing their members. A plan visits all groups, so it
-/// is expensive. Some events, such as a change in a node's liveness, request a plan at once.
+/// The minimum interval between two plans while groups are changing their members. A plan is expensive, because it
+/// visits all groups. Some events, such as a node going down, bypass this interval.
 const PLAN_TICKS: u64 = 100;
 /// The maximum number of placement edits in one log entry. It keeps the entry far below the size limit of a command.
 const EDITS_PER_ENTRY: usize = 256;
@@ -84,24 +86,24 @@ struct PlacementDriver {
     /// The tick at which this driver was created.
     since_tick: u64,
     mirror: PlacementMirror,
-    /// For each node's data directory, the tick at which the node was last reachable, and its resulting liveness. Each
-    /// new leader starts counting the silence from zero.
+    /// For each node: the tick at which it was last reachable, and its liveness. The key identifies the node's data
+    /// directory. A new leader does not inherit these ticks, and starts from the current tick.
     liveness_by_node: BTreeMap<Incarnation, (u64, Liveness)>,
     steps: StepQueue,
     /// The edits that result from the groups' reports, and that wait for the next log entry.
     pending_report_edits: BTreeMap<GroupId, Vec<Edit>>,
-    /// The groups that have split into two forks in separate forced recoveries. Each has the progress of checking
-    /// whether the fork that group 0 follows still exists. See `reports`.
+    /// The groups that have split into two forks, because two of their replicas were each recovered by force. Group 0
+    /// follows one fork, and probes whether that fork still has a leader. See `reports`.
     fork_probes: BTreeMap<GroupId, reports::ForkProbe>,
     /// The replicas that a node has refused to create because its shard can hold no more groups. The value is the tick
     /// at which the refusal expires.
     slotless: BTreeMap<(GroupId, NodeId), u64>,
-    /// The index of the last entry that carries out an operator's request, or that lets groups grow. Further requests
-    /// are refused with `NOT_READY` until it is applied.
+    /// The index of the last entry that carries out an operator's request, or that raises the number of voters of
+    /// groups. Until that entry is applied, requests are refused with `NOT_READY`.
     ordered: Index,
     order_lock: order_lock::OrderLock,
-    /// The first members of new keyspaces' groups, with the index of the entry that creates each keyspace. They count
-    /// towards the load of the nodes until that entry is applied.
+    /// For each keyspace that is being created: the index of the entry that creates it, and the nodes chosen for each
+    /// of its groups. Until the entry is applied, these replicas are added to the load of their nodes.
     placed: Vec<(Index, Vec<Vec<NodeId>>)>,
     /// The tick of the last plan. `None` requests a new plan without delay.
     planned_tick: Option<u64>,
@@ -127,8 +129,8 @@ impl Changes {
 }
 
 impl PlacementDriver {
-    /// Returns the driver of the current term, with its mirror refreshed from group 0. Creates a new driver on the
-    /// first call in a term. Fails unless this replica is a leader that is ready to serve.
+    /// Returns the driver of the current term, with its mirror refreshed from group 0. The first call in a term creates
+    /// the driver, and stores it in `slot`. Fails unless this replica is a leader that is ready to serve.
     fn current<'a, S: Environment>(
         slot: &'a mut Option<Box<Self>>,
         system: &mut SystemGroup<'_, S>,
@@ -154,6 +156,7 @@ impl PlacementDriver {
         Ok(driver)
     }
 
+    /// Builds the model of the nodes' load and liveness. `rules` is the cluster version that is in force.
     fn layout(&self, shard_groups_max: usize, rules: Rules) -> Layout {
         let liveness = |node| {
             let mut rows = self.mirror.rows().iter();
@@ -195,8 +198,8 @@ impl PlacementDriver {
             .any(|(group, edit)| growth::raises_count(&self.mirror, *group, edit));
         let written = self.write_edits(system, pending_report_edits.chain(edits).collect());
         if is_growth {
-            // Hold back requests until the higher numbers of replicas are applied, so that no leave is checked against
-            // the old numbers. See `plan_growth`.
+            // Hold back requests until the higher numbers of voters are applied. Otherwise a node's request to leave
+            // would be checked against the old numbers. See `plan_growth`.
             self.ordered = system.last_index();
         }
         if has_plan || written.is_err() {
@@ -222,8 +225,8 @@ impl PlacementDriver {
         let short = short.filter(|it| listing::lacks_voter(&self.mirror, it));
         self.short = short.map(|it| it.group).collect();
         let mut needs = automatic::plan_all(&self.mirror, &mut layout, &self.steps);
-        // Grow groups only if nothing else is planned, so that lost replicas get the free nodes first. Writing the
-        // other edits triggers the next plan.
+        // Plan growth only if nothing else is planned, so that the free nodes go first to groups that have lost a
+        // replica. Growth is reconsidered in the next plan, which follows once the other edits are written.
         if needs.is_empty() {
             needs = self.plan_growth(&mut layout);
         }
@@ -235,10 +238,10 @@ impl PlacementDriver {
         edits.map(|(id, it)| (id, Edit::Want(it))).collect()
     }
 
-    /// Plans the growth of groups, unless an operator's change is not applied yet.
+    /// Plans more voters for the groups that can grow. Plans nothing while an operator's request is not applied yet.
     ///
-    /// That change may be the leave of a node, which was checked against the current numbers of replicas. With higher
-    /// numbers, no node might be left to take the leaving node's replicas, and the leave would never finish.
+    /// That request may let a node leave, and was checked against the current numbers of voters. If groups grew at the
+    /// same time, no node might be free to take the leaving node's replicas, and the leave would never finish.
     fn plan_growth(&mut self, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
         let plan = growth::plan(&self.mirror, layout);
         if !plan.is_empty() && self.mirror.applied() < self.ordered {
@@ -261,6 +264,7 @@ impl PlacementDriver {
         Ok(())
     }
 
+    /// Updates the liveness of each node, and requests a new plan if any has changed.
     fn watch_nodes<S: Environment>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();
         let dead_ticks = self.mirror.setting(ClusterSetting::DEAD_AFTER) / (TICK_NS / 1_000_000);
@@ -288,7 +292,7 @@ impl PlacementDriver {
         }
     }
 
-    /// Proposes to activate each joining node whose replica of group 0 has the entry that admitted the node.
+    /// Proposes to make each joining node active, once its replica of group 0 has received the entry that admitted it.
     fn activate_joined<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -315,7 +319,7 @@ impl PlacementDriver {
     }
 }
 
-/// Returns whether `node` is this node, or is connected and has not stopped sending shard heartbeats.
+/// Returns whether `node` is reachable: it is this node, or it is connected and its heartbeats have not timed out.
 fn is_live<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
     let (peers, tick) = (&context.peers, context.alarms.tick());
     let heartbeat = peers.last_shard_heartbeat(node, GroupId::SYSTEM);
@@ -324,8 +328,8 @@ fn is_live<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
         || (peers.is_up(node, GroupId::SYSTEM) && heartbeat.is_none_or(|it| tick - it < down_ticks))
 }
 
-/// Fails with `NOT_READY` unless a quorum of group 0 is reachable. A leader that is cut off sees all nodes as down, and
-/// must not reject a request for good on that basis.
+/// Fails with `NOT_READY`, which makes the sender retry, unless a quorum of group 0 is reachable. A leader that is cut
+/// off sees the other nodes as down, and might otherwise reject a valid request.
 fn require_live_quorum<S: Environment>(system: &SystemGroup<'_, S>) -> Result<(), Refusal> {
     let is_heard = system.replica().is_some_and(|group| {
         let is_live = |it| {

@@ -1,29 +1,31 @@
-//! Serialises operators' changes to replica placement and cluster settings.
+//! A lock that admits one operator's change at a time, to replica placement or to cluster settings.
 //!
-//! An operator repeats a request until the answer shows that the change is in force. Two operators with conflicting
-//! requests would overwrite each other's change forever. So once a change is written, other changes are refused until
-//! its operator has come back for the answer, or until a timeout.
+//! An operator's client repeats a request until the answer shows that the change is in force. Two clients with
+//! conflicting requests would overwrite each other's change forever. To prevent that, a change takes the lock when it
+//! is proposed. Other changes are refused until the same request is repeated, or until a timeout.
 
 use crate::shard::control::NOT_READY;
 use margay_wire::admin::Order;
 use margay_wire::refusal::Refusal;
 
-/// The time after which the lock is released if its operator does not come back.
+/// The time after which the lock expires if the request is not repeated.
 const LOCK_TIMEOUT_NS: u64 = 1_000_000_000;
 
+/// A change that an operator requests: an order about replicas, or a new value for the named setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum OperatorChange {
     Order(Order),
     Setting(String, Option<u64>),
 }
 
-/// The lock. While it is held, it has the change that holds it, and the time at which it expires.
+/// The change that holds the lock, and the time in nanoseconds at which the lock expires. `None` if the lock is free.
 #[derive(Debug, Default)]
 pub(super) struct OrderLock(Option<(OperatorChange, u64)>);
 
 impl OrderLock {
-    /// Checks whether `change` may proceed. Fails with `NOT_READY` if another change holds the lock. Releases the lock
-    /// if it has expired, or if `change` itself holds it, because its operator has then come back.
+    /// Checks whether `change` may proceed, and fails with `NOT_READY` if another change holds the lock.
+    ///
+    /// First releases the lock if it has expired, or if `change` is a repetition of the request that holds it.
     pub(super) fn admit(&mut self, change: &OperatorChange, now_ns: u64) -> Result<(), Refusal> {
         self.0
             .take_if(|(own, end_ns)| own == change || now_ns >= *end_ns);

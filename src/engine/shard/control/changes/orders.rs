@@ -1,9 +1,13 @@
 //! Plans the membership changes that operators order: moving a replica, altering a keyspace's number of replicas,
 //! rebalancing, cancelling a change, and letting a node leave.
 //!
-//! Each planning function returns the new *wanted* members of the affected groups, or the reason for a refusal. The
-//! wanted members are the nodes on which a group should have replicas. Nothing is written here: `requests` proposes the
-//! result to group 0 (the metadata group), or shows it to the operator as a dry run.
+//! A plan lists the new *wanted* members of the affected groups: the nodes on which each should have replicas. Nothing
+//! is written here. The module `requests` proposes the plan to group 0 (the metadata group), or shows it to the
+//! operator as a dry run.
+//!
+//! A group's *placement* is its record in group 0, with its wanted members and the *actual* members that it last
+//! reported. After a forced recovery, or an upgrade from a version without placements, the record may be stale. It is
+//! *confirmed* once the group has reported its members again.
 
 use super::automatic::{
     exchanged, filled, group_members, must_move, system_members, undone, wanted_with,
@@ -17,7 +21,8 @@ use margay_wire::admin::placement::{Placement, Wanted};
 use margay_wire::admin::{Cause, ChangeRefusal, Members, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of passive (non-voting) members of a group. It keeps the cluster map for clients small.
+/// The maximum number of passive (non-voting) members of a group. The limit keeps the cluster map, which clients
+/// download, small.
 /// Test: `an_alteration_that_cannot_be_is_refused`.
 const PASSIVE_MAX: usize = 7;
 /// The maximum number of passes that a rebalancing makes over all groups. The last passes find very few moves.
@@ -26,11 +31,8 @@ const PASSES_MAX: usize = 6;
 /// The groups that an order changes, each with its new wanted members, or the reason why the order is refused.
 pub(super) type Plan = Result<Vec<(GroupId, Wanted)>, ChangeRefusal>;
 
-/// Checks that a group is free for a new change. There are two conditions:
-///
-/// * The group is not part of a change that can be undone, other than `own`.
-/// * Its placement is *confirmed*: the group has reported its members since the last forced recovery, and since the
-///   upgrade that introduced placements.
+/// Checks that a group can start a new change. Fails with `Busy` if its placement is not confirmed, or if it is in the
+/// middle of a cancellable change. A change with the cause `own` is not an obstacle.
 fn require_free(
     mirror: &PlacementMirror,
     placement: &Placement,
@@ -43,6 +45,7 @@ fn require_free(
     }
 }
 
+/// Checks that a quorum is reachable both among the group's actual voters and among the voters in `after`.
 fn require_quorum(
     placement: &Placement,
     layout: &Layout,
@@ -118,8 +121,8 @@ pub(super) fn alter(
     for placement in groups.iter().filter_map(|group| mirror.get(*group)) {
         let known = placement.wanted.counts;
         let counts = (replicas.unwrap_or(known.0), passive.unwrap_or(known.1));
-        // If the group is already gaining replicas automatically (see `growth`), this order takes over that change. The
-        // operator can then wait for the new replicas, or cancel them.
+        // A group may already be gaining voters automatically, under `Cause::Refill` (see `growth`). This order then
+        // takes over that change, so that the operator can wait for it or cancel it.
         let is_growing = is_growing(placement);
         if counts == known && mirror.is_confirmed(placement) && !is_growing {
             continue;
@@ -143,8 +146,11 @@ pub(super) fn alter(
     Ok(plan)
 }
 
-/// Returns the members that a group should have for the new `counts` of voters and passive members. A surplus voter
-/// becomes passive if a passive member is needed, and the reverse, because that saves copying a replica.
+/// Returns the members that a group should have for the new `counts` of voters and passive members. The least suitable
+/// members are dropped first.
+///
+/// To save copying a replica, a healthy surplus voter fills a vacancy among the passive members. Likewise, a healthy
+/// surplus passive member fills a vacancy among the voters.
 fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Members {
     let actual = placement.actual.members();
     let lacks = |node| layout.constraint(placement.group, node).is_some();
@@ -174,7 +180,8 @@ fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Member
     filled(placement, layout, members, counts)
 }
 
-/// Returns whether a rebalancing may change a group: its members are not changing, and all of them answer.
+/// Returns whether a rebalancing may change a group: its placement is confirmed, no change is in progress, and all its
+/// wanted members are reachable.
 pub(super) fn is_stable(mirror: &PlacementMirror, layout: &Layout, placement: &Placement) -> bool {
     let mut nodes = placement.wanted.members.nodes();
     mirror.is_confirmed(placement)
@@ -212,8 +219,9 @@ pub(super) fn rebalance(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(G
     plan.collect()
 }
 
-/// Returns the group's members after one move that lowers the placement cost, or `None` if there is no such move. The
-/// replica with the highest cost is tried first.
+/// Returns the group's members after moving one replica to a node where it costs less, or `None` if there is no such
+/// move. The cost is higher in a zone that has other voters of the group, and on a loaded shard. The most costly
+/// replica is tried first.
 fn improve_by_one_move(layout: &Layout, group: GroupId, members: &Members) -> Option<Members> {
     let cost = |node| (layout.cost(node, group, &members.voters), node);
     let mut costs: Vec<_> = members.nodes().map(cost).collect();
@@ -226,7 +234,7 @@ fn improve_by_one_move(layout: &Layout, group: GroupId, members: &Members) -> Op
     })
 }
 
-/// Plans to return the groups that have not finished the change `cause` to their earlier members.
+/// Plans to cancel the change `cause`. Each group that has not finished that change returns to its earlier members.
 pub(super) fn cancel(mirror: &PlacementMirror, cause: &Cause) -> Plan {
     use Cause::{Alter, Leave, Move, Rebalance};
     if !matches!(cause, Move(_) | Alter(_) | Rebalance | Leave(_)) {
@@ -240,7 +248,8 @@ pub(super) fn cancel(mirror: &PlacementMirror, cause: &Cause) -> Plan {
     Ok(plan.collect())
 }
 
-/// Plans the moves that let `node` leave the cluster. Refuses if a group would lose its quorum or a replica.
+/// Plans the moves that let `node` leave the cluster. Refuses if, for example, the node is down, a group would lack a
+/// reachable quorum, or no other node can take one of the replicas.
 pub(super) fn leave(mirror: &PlacementMirror, layout: &mut Layout, node: NodeId) -> Plan {
     match layout.state(node) {
         None => return Err(ChangeRefusal::NoSuchNode(node)),
@@ -266,8 +275,8 @@ pub(super) fn leave(mirror: &PlacementMirror, layout: &mut Layout, node: NodeId)
             group_members(placement, layout)
         };
         require_quorum(placement, layout, &after)?;
-        // Check for all leaving nodes, not only this one. Two leaving nodes may need the same target node for their
-        // replicas.
+        // Refuse if any leaving node would remain a member, not only `node`. Two leaving nodes may compete for the only
+        // node that can take a replica.
         let is_leaving = |it: NodeId| layout.state(it) == Some(NodeState::Leaving);
         let is_short = after.nodes().count() < before.nodes().count();
         if group != GroupId::SYSTEM && (is_short || after.nodes().any(is_leaving)) {

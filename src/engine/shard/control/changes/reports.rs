@@ -1,13 +1,18 @@
-//! Turns the membership reports of the groups' leaders into edits of group 0 (the metadata group). A report updates the
-//! group's *actual* members, and closes a change once the group has its *wanted* members. Leaders report in answer to a
-//! *step*, the message with which group 0 asks a group to change or to list its members.
+//! Turns the membership reports of the groups' leaders into edits of group 0 (the metadata group).
 //!
-//! A group's *history* lists its forced recoveries. Each recovery has a unique number, its *ballot*.
+//! For each group, group 0 stores a *placement*: the *wanted* members, and the *actual* members that were last
+//! reported. It sends the group's leader a *step*, a message that asks it to change or to list its members. The leader
+//! answers with a report. The report updates the actual members, and closes the change once the group has its wanted
+//! members.
 //!
-//! If two survivors were recovered separately, the group has two *forks*. Group 0 follows the fork with the greater
-//! ballot, the *known* fork. But an operator may decide to keep the other fork, so its leader keeps repeating its
-//! report. Group 0 then *probes* the known fork by asking its voters for a report. It switches forks if their nodes are
-//! reachable, but no leader answers.
+//! A *forced recovery* restarts a group that has lost its quorum. Each recovery has a unique number, its *ballot*, and
+//! a group's *history* lists its recoveries. After a recovery the wanted members may be stale, so group 0 *adopts* the
+//! reported members as the wanted ones.
+//!
+//! If two replicas were recovered separately, the group has two *forks*. Group 0 follows the fork with the greater
+//! ballot, called the *known* fork. An operator may nevertheless keep the other fork and stop the known one. When the
+//! other fork reports, group 0 therefore *probes* the known fork by asking its voters for a report. If their nodes are
+//! reachable but no leader answers, group 0 switches to the other fork.
 
 use super::automatic::adopted;
 use super::mirror::PlacementMirror;
@@ -52,10 +57,11 @@ fn is_of_lesser_fork(placement: &Placement, report: &Report) -> bool {
         && known.recoveries_since(reported.number()).is_none()
 }
 
-/// Computes the consequences of a report. Returns `None` if the report is outdated, lists no voters, or comes from a
-/// different group with the same id.
+/// Computes the consequences of a report. Returns `None` if the report is outdated, or lists no voters. Also returns
+/// `None` if its `stamp` differs, which means that it comes from another group with the same id.
 ///
-/// A report from a fork with a lower ballot is accepted, so the caller must have checked that the known fork has ended.
+/// This function accepts a report from a fork with a lower ballot. Before passing such a report, the caller must check
+/// that the known fork has ended.
 fn evaluate_report(
     mirror: &PlacementMirror,
     placement: &Placement,
@@ -74,14 +80,14 @@ fn evaluate_report(
     }
     let mut outcome = ReportOutcome::default();
     let is_ordinary = placement.group != GroupId::SYSTEM;
-    // Until a group accepts a step from the current history of group 0, it may be changing its members on orders from
-    // before a forced recovery of group 0.
+    // Detect a group that has changed its members on a step from before a forced recovery of group 0. Group 0 may have
+    // lost the record of that step.
     let follows_earlier =
         report.wanted_at.history != mirror.history() && actual.members() != known.members();
     let is_unconfirmed = !mirror.is_confirmed(placement) || actual.rank().0 != known.rank().0;
     if is_ordinary && (is_unconfirmed || follows_earlier) {
-        // Do not adopt a joint configuration: its old and new voters together are more members than were ever wanted.
-        // The final configuration follows shortly.
+        // Wait with adopting while an edit of this group is in flight, or while the configuration is joint. A joint
+        // configuration lists the old and the new voters, which together are more than were wanted.
         if report.is_joint || mirror.is_edited(placement.group) {
             outcome.is_early = true;
             return Some(outcome);
@@ -89,8 +95,9 @@ fn evaluate_report(
         let rows = mirror.rows();
         let is_member = |node| rows.iter().any(|row| row.node == node && !row.is_gone());
         let mut adopted = adopted(wanted, &actual, mirror.ballot(), is_member);
-        // A recovery may bring back a member whose node has since been replaced, so request a new replica on that node.
-        // The group's leader keeps the existing member if it answers.
+        // A recovery may bring back a member whose node has since got a new data directory. List that node in `renew`,
+        // which requests a new replica on it. The group's leader keeps the existing replica if that replica still
+        // answers.
         for node in rows.iter().filter(|row| row.is_gone()).map(|row| row.node) {
             let is_doubted = adopted.is_open && is_member(node) && adopted.members.has(node);
             if is_doubted && !adopted.renew.contains(&node) {
@@ -183,8 +190,8 @@ impl Changes {
 }
 
 impl PlacementDriver {
-    /// Queues a group's edits for the next log entry. Edits for a newer configuration of the group replace those that
-    /// are already queued.
+    /// Queues a group's edits for the next log entry. They replace the group's queued edits, unless those record a
+    /// newer configuration, or record the same one and are more numerous.
     fn queue_edits(&mut self, group: GroupId, edits: Vec<Edit>) {
         let worth = |edits: &[Edit]| {
             let rank = match edits.first() {
@@ -199,8 +206,10 @@ impl PlacementDriver {
         }
     }
 
-    /// Asks the voters of the known fork for a report, and returns whether that fork has ended. Probing starts over
-    /// while at least half of their nodes are down, because silence then proves nothing.
+    /// Probes the known fork if a probe is due, and returns whether that fork counts as ended.
+    ///
+    /// While at least half of its voters are on nodes that are down, a missing answer proves nothing. The count of
+    /// probes is then reset, and no probe is sent.
     fn probe_known_fork<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -257,7 +266,7 @@ mod tests {
         let mut report = report(&[1, 2, 4]);
         assert!(matches!(edits(&sample, &report)[..], [Edit::Note(_)]));
         sample.history = History::FIRST.and(Ballot::new(7), Index::new(5)).unwrap();
-        // Also if it went on only after it was asked.
+        // The members are adopted whether or not the placement was confirmed after the recovery.
         for made_for in [Ballot::default(), Ballot::new(7)] {
             sample.placements[1].wanted.made_for = Some((made_for, Ballot::default()));
             let [Edit::Note(_), Edit::Want(wanted)] = &edits(&sample, &report)[..] else {

@@ -1,9 +1,10 @@
-//! Handles the requests to the placement driver, which runs on the leader of group 0 (the metadata group) and decides
-//! on which nodes each group has its replicas. The requests come from operators, and from other parts of the shard,
-//! such as the health report.
+//! Handles the requests to the placement driver. The driver runs on the leader of group 0 (the metadata group), and
+//! decides on which nodes each group has its replicas. The requests come from operators, and from other parts of the
+//! shard, such as the health report. An *order* is an operator's request to move replicas or to change their number, or
+//! to cancel such a change.
 //!
-//! A request that changes something proposes an entry, and is then refused with `NOT_READY`. The operator repeats the
-//! request, and gets the real answer once the change has been applied.
+//! If a request changes something, the driver proposes a log entry and answers `NOT_READY`. The operator's client
+//! repeats the request, and gets the final answer once the entry has been applied.
 
 use super::mirror::PlacementMirror;
 use super::order_lock::OperatorChange;
@@ -28,7 +29,7 @@ use std::collections::BTreeMap;
 /// not the leader. The inner error rejects the change itself.
 type Answer<T> = Result<Result<T, ChangeRefusal>, Refusal>;
 
-/// The edits of the groups' placements that carry out an operator's order.
+/// The edits that carry out an operator's order, each with the group whose record in group 0 it changes.
 type Edits = Vec<(GroupId, Edit)>;
 
 fn edits_of(plan: Vec<(GroupId, Wanted)>) -> Edits {
@@ -57,7 +58,8 @@ fn moves(mirror: &PlacementMirror, edits: Edits) -> Vec<Move> {
 }
 
 impl Changes {
-    /// Records that the last log entry changes the node table. No other change is checked until that entry is applied.
+    /// Records that the entry just proposed changes the cluster's list of nodes. Until that entry is applied, requests
+    /// fail with `NOT_READY`.
     pub(crate) fn on_node_change_proposed<S: Environment>(&mut self, system: &SystemGroup<'_, S>) {
         let index = system.last_index();
         if let Some(driver) = &mut self.driver {
@@ -65,8 +67,11 @@ impl Changes {
         }
     }
 
-    /// Handles an operator's order. For a dry run, returns the moves that the order would cause. Otherwise proposes
-    /// them and fails with `NOT_READY`. Once a repeated request finds nothing left to propose, returns an empty list.
+    /// Handles an operator's order.
+    ///
+    /// * For a dry run, returns the moves that the order would cause.
+    /// * With `Intent::Begin`, proposes the order's edits, and fails with `NOT_READY`. If nothing is left to propose,
+    ///   as when the request is repeated, returns an empty list.
     pub(crate) fn handle_order<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -115,8 +120,10 @@ impl Changes {
         Ok(plan.map(|plan| moves(&driver.mirror, edits_of(plan))))
     }
 
-    /// Returns whether no group has or should get a replica on `node`, apart from a non-voting replica of group 0.
-    /// Returns `false` unless this node has an up-to-date driver as the leader of group 0.
+    /// Returns whether `node` can be released from the cluster: no group has a replica on it, or is meant to get one. A
+    /// non-voting replica of group 0 is ignored.
+    ///
+    /// Returns `false` if this shard has no driver, or if the driver's cached state is not up to date.
     pub(crate) fn is_vacated<S: Environment>(
         &self,
         system: &SystemGroup<'_, S>,
@@ -180,7 +187,7 @@ impl Changes {
     }
 
     /// Returns a health warning if groups are waiting for new voters. Returns `None` while a change is stuck, because
-    /// the warning from `stuck` is more informative.
+    /// `stuck_warnings` then gives a more specific warning.
     pub(crate) fn lacking_voter_warning(&self) -> Option<HealthReason> {
         let driver = self.driver.as_ref();
         let PlacementDriver { mirror, short, .. } = &**driver.filter(|it| it.stuck.is_empty())?;
@@ -218,8 +225,8 @@ impl Changes {
 }
 
 impl PlacementDriver {
-    /// Returns the driver if it can answer a request at present. Returns `Ok(None)` if the cluster's rules (its
-    /// version) are too old for membership changes.
+    /// Returns the driver, or fails if it cannot answer a request at present. Returns `Ok(None)` if the cluster version
+    /// (`Rules`) is too old for membership changes.
     fn for_request<'a, S: Environment>(
         slot: &'a mut Option<Box<Self>>,
         system: &mut SystemGroup<'_, S>,
@@ -233,8 +240,9 @@ impl PlacementDriver {
         Ok(Some(driver))
     }
 
-    /// Checks that the driver knows which nodes are reachable, and that the last operator's change is applied. That
-    /// change may have marked a node as leaving, for example.
+    /// Refreshes the liveness of the nodes, so that a request can be checked. Fails with `NOT_READY` if no quorum of
+    /// group 0 is reachable, or if the entry at `ordered` is not applied yet. That entry could affect the check, for
+    /// example by marking a node as leaving.
     pub(super) fn require_up_to_date<S: Environment>(
         &mut self,
         system: &SystemGroup<'_, S>,
@@ -246,8 +254,8 @@ impl PlacementDriver {
             .ok_or(NOT_READY)
     }
 
-    /// Records that the last log entry carries out an operator's request. Always returns `NOT_READY`, so that the
-    /// operator repeats the request until the change is applied.
+    /// Records that the entry just proposed carries out an operator's request. Always returns `NOT_READY`, so that the
+    /// client repeats the request until the entry is applied.
     fn on_ordered<T, S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -285,8 +293,8 @@ impl PlacementDriver {
             } => groups_of(system, keyspace)?.and_then(|groups| {
                 let plan =
                     orders::alter(mirror, &mut layout, keyspace, &groups, *replicas, *passive)?;
-                // Remove the targets of automatic growth first. Otherwise the groups would grow again if only some of
-                // the entries were committed.
+                // Put the edits that stop automatic growth first. The edits may span several log entries, of which only
+                // the first may commit. A group that was resized but kept its growth target would grow again.
                 let mut edits =
                     replicas.map_or_else(Vec::new, |_| growth::remove_targets(mirror, &groups));
                 edits.extend(edits_of(plan));

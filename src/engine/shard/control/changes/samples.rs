@@ -1,4 +1,6 @@
-//! An in-memory model of a cluster, for the tests of the placement driver's planning functions.
+//! An in-memory model of a cluster, for testing the functions that choose the nodes for each group's replicas.
+//!
+//! A group's *placement* holds its *wanted* members, which it should have, and its *actual* members.
 
 use super::automatic;
 use super::first_members::first_members;
@@ -24,7 +26,7 @@ pub(super) struct Sample {
     /// The placement of each group, indexed by group id.
     pub(super) placements: Vec<Placement>,
     pub(super) policies: Policies,
-    /// The liveness of individual nodes. A node that is not listed is live.
+    /// Overrides the liveness of individual nodes. A node that is not listed is live.
     pub(super) silent: BTreeMap<NodeId, Liveness>,
     /// The forced recoveries of group 0.
     pub(super) history: History,
@@ -32,7 +34,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// Creates a cluster of `count` active nodes, of which the first five vote in group 0.
+    /// Creates a cluster of `count` active nodes, with `shards` shards each. The first five nodes vote in group 0.
     pub(super) fn new(count: u16, shards: u16) -> Self {
         let row = |number| {
             NodeRow::from(&MapNode {
@@ -69,7 +71,7 @@ impl Sample {
         self.placements.push(placement);
     }
 
-    /// Adds new groups on the nodes that the driver would choose.
+    /// Adds `groups` new groups with `replicas` voters each, on the nodes that a real cluster would choose.
     pub(super) fn create(&mut self, groups: u32, replicas: u16) -> Result<(), KeyspaceRefusal> {
         let (mirror, mut layout) = self.mirror_and_layout();
         let first = u32::try_from(self.placements.len()).unwrap();
@@ -96,6 +98,7 @@ impl Sample {
         }
     }
 
+    /// Returns the inputs of the planning functions: the cached state of group 0, and the model of the nodes' load.
     pub(super) fn mirror_and_layout(&self) -> (PlacementMirror, Layout) {
         let (mut mirror, mut list) = (PlacementMirror::default(), PlacementList::default());
         (list.rows, list.placements) = (self.rows.clone(), self.placements.clone());
@@ -112,6 +115,7 @@ impl Sample {
         (mirror, layout)
     }
 
+    /// Stores the wanted members from `plan`. Returns the number of affected groups.
     pub(super) fn apply_plan(&mut self, plan: Vec<(GroupId, Wanted)>) -> usize {
         let count = plan.len();
         for (group, wanted) in plan {
@@ -120,7 +124,7 @@ impl Sample {
         count
     }
 
-    /// Applies the changes that the driver would plan automatically. Returns the number of affected groups.
+    /// Plans the changes that need no operator, and stores their wanted members. Returns the number of affected groups.
     pub(super) fn plan(&mut self) -> usize {
         let (mirror, mut layout) = self.mirror_and_layout();
         self.apply_plan(automatic::plan_all(
@@ -153,7 +157,7 @@ impl Sample {
         (replicas().min().unwrap(), replicas().max().unwrap())
     }
 
-    /// Returns whether any group other than group 0 should have two voters in the same zone.
+    /// Returns whether any group other than group 0 has two wanted voters in the same zone.
     pub(super) fn shares_zone(&self) -> bool {
         let (mirror, layout) = self.mirror_and_layout();
         let mut voters = mirror.user_groups().map(|it| &it.wanted.members.voters);
@@ -161,6 +165,7 @@ impl Sample {
     }
 }
 
+/// Pairs the nodes with replica numbers, starting at 1.
 pub(super) fn numbered(nodes: &[NodeId]) -> Vec<(ReplicaNumber, NodeId)> {
     let numbers = (1..).map(ReplicaNumber::new);
     numbers.zip(nodes.iter().copied()).collect()

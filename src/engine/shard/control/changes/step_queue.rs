@@ -1,17 +1,16 @@
-//! Schedules the *steps* that the leader of group 0 (the metadata group) sends to the leaders of the groups, including
-//! itself. A step asks a group to move to its *wanted* members, and to report. A *query step* only asks for the report.
+//! Schedules the *steps* that the leader of group 0 (the metadata group) sends to the leader of each group, group 0
+//! included. A step is a message that asks a group to change to its *wanted* members, and to report its progress. A
+//! *query step* only asks for a report of the current members.
 //!
-//! New replicas must be filled with data, so changing all groups at once would overload the nodes. This queue lets many
-//! groups change in parallel, but limits their number for each node.
+//! New replicas must be *filled*, which means copying the group's data to them. Changing all groups at once would
+//! overload the nodes, so this queue limits the number of parallel steps for each node.
 //!
-//! ```text
-//!   waiting, by node ──> active ──> done
-//!        ^                 │ no progress for five seconds
-//!        └───── stuck <────┘         the group is queued again, so that it does not block other groups
-//! ```
+//! A group first *waits* in the queue of one node. Its step becomes *active* when the limits allow it, and ends when
+//! the group is done. A group that makes no progress for five seconds is *stuck*. It returns to the end of the queue,
+//! so that it does not block other groups.
 //!
-//! The leader of a group goes through all stages of the change by itself. The step is still repeated, because it may be
-//! lost, because the leader may change, and because each repetition is answered with the group's progress.
+//! One step is enough for a group's leader to carry out the whole change. An active step is still repeated: the message
+//! may be lost, the leader may change, and each answer reports the progress.
 
 use super::PlacementDriver;
 use super::layout::Layout;
@@ -28,8 +27,8 @@ use std::collections::{BTreeMap, VecDeque};
 /// The maximum number of active steps in which one node gains or loses a replica. Further groups wait.
 /// Test: `each_node_has_a_bounded_number_of_steps`.
 pub(super) const STEPS_PER_NODE_MAX: usize = 64;
-/// The maximum number of steps that start for one node in one round (one call of `StepQueue::start`). `LEFT_BYTES_MAX`
-/// cannot limit them, because the sizes of their replicas are not known yet.
+/// The maximum number of steps that start for one node in one call of `StepQueue::start`. `LEFT_BYTES_MAX` does not
+/// restrain new steps, because the sizes of their replicas are not known yet.
 const STARTS_PER_NODE_MAX: usize = 16;
 /// The maximum number of active query steps in the whole cluster. They need a limit of their own, because a repeated
 /// query step may go to all nodes.
@@ -43,13 +42,13 @@ const REPEAT_TICKS: u64 = 50;
 /// The time without progress after which a group counts as stuck.
 const STUCK_TICKS: u64 = 500;
 
-/// The maximum number of times that the copying to a new replica may start over and still count as progress. After
-/// that, the copying makes progress only when it gets further than ever before.
+/// The number of times that the filling of a new replica may start over without penalty. After more restarts, copied
+/// bytes count as progress only when they exceed the highest count so far.
 /// Test: `a_filling_that_begins_again_and_again_is_stuck`.
 const SETBACKS_MAX: u32 = 2;
 
-/// The progress of copying data to a group's new replicas. It is kept when a stuck step is queued again, and reset when
-/// the group's configuration advances.
+/// The progress of filling a group's new replicas. It is kept when a stuck group is queued again, and reset when the
+/// group reports a newer configuration.
 #[derive(Debug, Default)]
 struct FillProgress {
     done_bytes: u64,
@@ -75,14 +74,14 @@ impl FillProgress {
 struct ActiveStep {
     /// The index of the entry in group 0 that set the wanted members. `None` for a query step.
     at: Option<Index>,
-    /// The nodes against whose limits this step counts.
+    /// The nodes that this step puts load on, for the per-node limits.
     nodes: Vec<NodeId>,
     leader: Option<NodeId>,
-    /// The group's newest known configuration. Group 0 may not have recorded it yet.
+    /// The revision of the group's newest known configuration. Group 0 may not have recorded it yet.
     expected: Revision,
     /// The tick at which the step was last sent. `None` if it is due at once.
     sent_tick: Option<u64>,
-    /// The tick at which the step started, or at which the configuration or the copying to a new replica last advanced.
+    /// The tick of the last progress: the start of the step, a newer configuration, or more bytes copied.
     progress_tick: u64,
     /// The tick at which the group's leader last reported.
     answered_tick: Option<u64>,
@@ -95,8 +94,8 @@ struct ActiveStep {
 /// The groups that have an active step, or that wait for one.
 #[derive(Debug, Default)]
 pub(super) struct StepQueue {
-    /// The waiting groups, queued under the first node that each step would count against. A round can then skip the
-    /// whole queue of a busy node.
+    /// The waiting groups. Each is queued under the first node that `nodes_of` returns for it, so that `start` can skip
+    /// the whole queue of a busy node.
     waiting: BTreeMap<NodeId, VecDeque<GroupId>>,
     active: BTreeMap<GroupId, ActiveStep>,
     fills: BTreeMap<GroupId, FillProgress>,
@@ -115,8 +114,8 @@ fn needed_step(mirror: &PlacementMirror, placement: &Placement) -> Option<Option
     (placement.wanted.is_open).then_some(Some(placement.wanted.at))
 }
 
-/// Returns the nodes against whose limits a group's step counts: first those that gain a replica, then those that lose
-/// one. If there are none, returns one of the voters.
+/// Returns the nodes that a group's step puts load on: first those that gain a replica, then those that lose one. If
+/// there are none, returns one voter, chosen by the group id.
 fn nodes_of(placement: &Placement) -> Vec<NodeId> {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
     let mut nodes: Vec<NodeId> = wanted.renewed().collect();
@@ -156,11 +155,11 @@ impl StepQueue {
     }
 
     /// Rebuilds the queues from the groups that need a step and can currently carry it out. Groups that were stuck go
-    /// last.
+    /// last. Forgets the active steps of all other groups.
     pub(super) fn rebuild_queues(&mut self, mirror: &PlacementMirror, layout: &Layout) {
         let is_due = |it: &Placement| match needed_step(mirror, it) {
             Some(Some(_)) if it.group != GroupId::SYSTEM => {
-                // A joining node creates other replicas only after it has its replica of group 0.
+                // Wait for a joining node, because it creates no other replica until it has its replica of group 0.
                 let is_joining = |node| layout.state(node) == Some(NodeState::Joining);
                 step_obstacle(layout, it).is_none() && !it.wanted.renewed().any(is_joining)
             }
@@ -272,8 +271,8 @@ impl StepQueue {
         due
     }
 
-    /// Records the leader of a group that has an active step. Returns the step if it should be sent to that leader at
-    /// once, because the leader was not known before.
+    /// Records the leader of a group that has an active step. If that leader differs from the recorded one, normally
+    /// returns the step, which the caller must send to it at once.
     pub(super) fn on_leader(
         &mut self,
         mirror: &PlacementMirror,
@@ -373,11 +372,12 @@ impl ActiveStep {
         Step::new(placement.group, placement.stamp, change_request)
     }
 
-    /// Marks the step as sent, and returns its recipients. If the known leader has answered recently, it is the only
-    /// recipient.
+    /// Marks the step as sent, and returns its recipients:
     ///
-    /// Otherwise the step goes to the group's voters, and a repetition also goes to the wanted voters. A repeated query
-    /// step then goes to all nodes, because the recorded members may be stale and the group could be on any node.
+    /// * If the leader is known, and its last answer (or else the start of the step) is recent: only that leader.
+    /// * Otherwise, for a first attempt: the group's actual voters.
+    /// * Otherwise, for a repetition: the actual and the wanted voters. A repeated query step goes to all nodes,
+    ///   because the recorded members may be stale.
     fn take_receivers(
         &mut self,
         mirror: &PlacementMirror,

@@ -5,14 +5,12 @@
 //! The states are set in the *node table*, the cluster's list of its nodes. The table belongs to group 0, the metadata
 //! group.
 //!
-//! ```text
-//!   draining, leaving   each shard transfers its leaderships, and lets the other voters campaign first
-//!   leaving             each shard refuses new replicas (except of group 0), and reports its number of replicas:
-//!                       shard ── count ──> shard 0 ── if the sum is 0 ──> leader of group 0
-//! ```
+//! On a shedding node, each shard transfers its leaderships, and lets the other voters campaign first. On a leaving
+//! node, each shard also refuses new replicas (except of group 0), and reports its number of replicas to shard 0. When
+//! the sum is 0, shard 0 reports to the other nodes that this node is empty.
 //!
-//! Group 0 may be wrong about which node has which replicas, for example after an operator has recovered it by force.
-//! So a node is released only after it has itself reported that it is empty. The report names the revision of the node
+//! The leader of group 0 waits for that report before it releases the node. Its own records of the replicas may be
+//! wrong, for example after an operator has recovered group 0 by force. The report names the revision of the node
 //! table, so an old report does not count for a later attempt to leave.
 
 use super::{applied_table, send_to_first_shards};
@@ -49,8 +47,8 @@ impl Departure {
     /// Transfers leaderships if the node table says that this node is draining or leaving. If the node is leaving, also
     /// reports the remaining replicas. Called periodically.
     ///
-    /// `has_invited` says that this shard was invited by a group's leader to create a replica, and is still creating
-    /// it. That replica counts as remaining.
+    /// `has_invited` is true while this shard is creating a replica at the request of a group's leader. That replica
+    /// counts as remaining.
     pub(crate) fn drain_or_leave<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -77,8 +75,8 @@ impl Departure {
     /// Starts to transfer the leadership of the groups that this shard leads. A group is skipped if all its voters are
     /// on nodes that are draining or leaving.
     ///
-    /// If no other voter can win, the leadership returns to this node, and each attempt interrupts the group. So the
-    /// attempts back off exponentially.
+    /// Repeated transfers of one group back off exponentially. Each transfer interrupts the group, and the leadership
+    /// returns to this node if no other voter can win an election.
     fn shed_leaderships<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -111,8 +109,8 @@ impl Departure {
         }
     }
 
-    /// Reports this shard's number of replicas to shard 0, counting damaged replicas but not group 0. If the sum over
-    /// all shards is 0, shard 0 reports to its peers that this node is empty.
+    /// Reports this shard's number of replicas to shard 0. The number includes damaged replicas, and excludes the
+    /// replica of group 0. If the sum over all shards is 0, shard 0 reports to the other nodes that this node is empty.
     fn report_replicas<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -155,8 +153,10 @@ impl Departure {
 }
 
 /// Handles a leaving node's report that it has no replicas left, apart from group 0. If this node leads group 0, it
-/// proposes to release the leaving node. It does not do so while that node is a voter of group 0, or while another
-/// group has or should get a replica there.
+/// proposes to release the leaving node.
+///
+/// The report is ignored while the leaving node is a voter of group 0, or is a current or planned member of another
+/// group. It is also ignored if `revision` is not that of the current node table.
 pub(crate) fn on_node_empty<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &Changes,

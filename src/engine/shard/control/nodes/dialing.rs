@@ -1,11 +1,12 @@
-//! Determines the nodes to which the shards of this node keep connections, and distributes that list from shard 0 to
-//! the other shards.
+//! Determines the *peers* of this node: the nodes to which its shards keep connections. Shard 0 distributes that list
+//! to the other shards.
 //!
-//! From cluster version 6 on, the list comes from this node's copy of the *node table*, which has a row for each data
-//! directory in the cluster. A data directory is identified by its *incarnation*.
+//! From cluster version 6 on, the list comes from this node's stored copy of the *node table*. The table has a row for
+//! each data directory in the cluster. A data directory is identified by its *incarnation*.
 //!
-//! Without a table, the list comes from group 0 (the metadata group) or from the *genesis* (the cluster's initial
-//! configuration). It is then updated for the nodes whose data directory was replaced: see `legacy_replacements`.
+//! A node without a stored table takes the list from group 0 (the metadata group), or else from the *genesis* (the
+//! cluster's initial configuration). It then corrects the entries of nodes whose data directory was replaced: see
+//! `legacy_replacements`.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -46,8 +47,8 @@ impl<D: Disk> NodeTableCopy<D> {
     ) {
         let nodes = self.node_states(context, table);
         if context.facts.shard != ShardId::FIRST {
-            // Other shards only set their own peers. They use the nodes that they have read from disk until shard 0
-            // sends its list.
+            // A shard other than shard 0 notifies no one. Until shard 0 sends its list, it uses the nodes that it has
+            // read from disk.
             return set_nodes(context, nodes);
         }
         let own = |nodes: &NodeStates| {
@@ -66,8 +67,8 @@ impl<D: Disk> NodeTableCopy<D> {
         set_nodes(context, nodes);
     }
 
-    /// Returns the node table that this node uses to find its peers. An operator can store new addresses on this node,
-    /// which override older ones in the table. Returns `None` if no nodes are known.
+    /// Returns the node table that this node uses to find its peers, or `None` if no nodes are known. Addresses that an
+    /// operator has stored on this node override older addresses in the table.
     pub(super) fn dialed_table<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
@@ -106,8 +107,14 @@ impl<D: Disk> NodeTableCopy<D> {
         Some(NodeTable::new(Revision::default(), rows))
     }
 
-    /// Converts `table` into the shard's view of the cluster: the current nodes (including this one), the former nodes
-    /// to probe, and the move counts (see `moves`). Both lists of nodes are empty if this node is no longer a member.
+    /// Converts `table` into the shard's view of the cluster, which holds:
+    ///
+    /// * `rows`: the current nodes, including this one.
+    /// * `given_up`: former nodes that may have missed a forced recovery, and could still form a quorum among
+    ///   themselves.
+    /// * `moves` and `own_moves`: how often data directories have been moved (see the module `moves`).
+    ///
+    /// `rows` and `given_up` are empty if this node is no longer in the cluster.
     fn node_states<S: Environment<Disk = D>>(
         &self,
         context: &ShardContext<S>,
@@ -133,8 +140,8 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// Returns the genesis with which group 0 was created. The genesis is available even if the local replica of group 0 is
-/// damaged or stopped. So the other groups can find their peers before that replica is repaired.
+/// Returns the genesis with which group 0 was created. It is read from the local replica of group 0, even a stopped or
+/// damaged one, or else from the manifest. This lets the other groups find their peers while group 0 is unavailable.
 fn find_genesis<S: Environment>(
     system: &SystemGroup<'_, S>,
     manifest: &Manifest<S::Disk>,

@@ -1,12 +1,12 @@
 //! Tracks replaced nodes in clusters older than cluster version 6, which have no node table (the replicated list of the
 //! cluster's nodes).
 //!
-//! A *replacement* (the type `Placed`) records that a node has a new data directory. Its field `since` is the index of
-//! the entry of group 0 (the metadata group) that made the change. The query `Places` returns the replacements from the
-//! state of group 0.
+//! A *replacement* (the type `Placed`) records that a node has a new data directory. Group 0, the Raft group with the
+//! cluster's metadata, stores the replacements, and the query `Places` returns them. `Placed::since` is the index of
+//! the log entry that made the replacement.
 //!
 //! A node learns of replacements from its replica of group 0, and from peers that are further ahead. It stores those
-//! from group 0 in its manifest file, so that it finds its peers after a restart.
+//! from group 0 in its *manifest* (the file with the node's identity), so that it finds its peers after a restart.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -23,8 +23,12 @@ impl<D: Disk> NodeTableCopy<D> {
     /// Adopts the replacements that the local replica of group 0 has applied. Called after that replica has applied
     /// entries.
     ///
-    /// Does nothing if this node has a node table, or before cluster version 4 (`Rules::HEALING`). It also does nothing
-    /// while the replica replays old entries after a restart, until it has reached the manifest's `created_up_to`.
+    /// Does nothing in these cases:
+    ///
+    /// * This node has a node table.
+    /// * The cluster version is below 4 (`Rules::HEALING`).
+    /// * The replica is still replaying old entries. The manifest's `created_up_to` is the index up to which this node
+    ///   has already acted on the log of group 0.
     pub(crate) fn learn_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -49,8 +53,8 @@ impl<D: Disk> NodeTableCopy<D> {
         self.merge_replacements(system, manifest, repairs, replacements);
     }
 
-    /// Returns all known replacements, oldest first. A replacement from the manifest is included until the local
-    /// replica of group 0 has applied its entry.
+    /// Returns all known replacements, oldest first: those in memory, and those in the manifest that the local replica
+    /// of group 0 has not applied yet.
     pub(super) fn known_replacements<S: Environment<Disk = D>>(
         &self,
         system: &SystemGroup<'_, S>,
@@ -81,8 +85,7 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Sends the replacements that this process has learned from group 0 or from peers to a peer that has just
-    /// connected.
+    /// Sends the replacements in memory to the peer `to`, which has just connected.
     pub(crate) fn send_replacements<S: Environment<Disk = D>>(
         &self,
         context: &mut ShardContext<S>,
@@ -96,7 +99,7 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Keeps the newest replacement of each node, and updates the peers if any has changed.
+    /// Keeps the newest replacement of each node. If that changes anything, updates the list of peers to connect to.
     fn merge_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -117,8 +120,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
         if is_changed {
             self.update_peers(system, manifest, repairs);
-            // After a restart, the replica of group 0 applies only the entries that it knows to be committed, and the
-            // node finds its peers from those. So make the replica save its commit index soon.
+            // After a restart, the node finds its peers from the entries of group 0 up to the saved commit index.
+            // `write_memory_soon` makes the replica save its current commit index.
             if let Some(group) = system.replica_mut() {
                 group.replica.write_memory_soon();
             }

@@ -1,25 +1,24 @@
 //! Maintains this node's copy of the *node table*, which lists the nodes of the cluster with their addresses and
-//! states. The copy determines which peers the node connects to and admits. A node that has left, or was removed,
-//! replaced or given up as lost, is marked as *gone*.
+//! states. The copy determines which peers the node connects to and admits. A former member of the cluster is marked as
+//! *gone*.
 //!
 //! Group 0 (the metadata group) owns the table. But a node must find its peers before it can reach group 0, and even if
-//! group 0 has no quorum. So each node stores a copy, and passes newer tables on:
+//! group 0 has no quorum. So each node stores a copy on disk.
 //!
-//! ```text
-//!   local replica of group 0 ─┐                ┌─> all shards: their peers, and who is draining or leaving
-//!   a peer ───────────────────┼─> is it newer? ┼─> all peers
-//!   a node that was refused ──┘                └─> the disk ──> if this node is marked as gone, it exits
-//! ```
+//! A node gets tables from its own replica of group 0, from its peers, and during handshakes that end in a refusal. A
+//! table is committed state of group 0, so it need not come from the leader. When the node adopts a newer table, it:
 //!
-//! A table is committed state of group 0, so it need not come from the leader. (`moves` guards against tables from
-//! processes that run on a cloned data directory.)
+//! * sends the table to its peers;
+//! * passes the new list of nodes to all its shards;
+//! * writes the table to disk, and then exits if the table marks this node as gone.
 //!
-//! If group 0 loses its quorum, an operator can recover it by force. Each such recovery is identified by a *ballot*.
-//! The list of these recoveries is the *history* of group 0, and is part of a table's revision. If two sets of nodes
-//! are recovered separately, their histories are *forks*, and neither table is newer than the other.
+//! If group 0 loses its quorum, an operator can recover it by force. Each such recovery has a unique number, its
+//! *ballot*. The list of these recoveries is the *history* of group 0, and is part of a table's revision. If two sets
+//! of nodes are recovered separately, their histories are *forks*, and neither table is newer than the other.
 //!
 //! The submodules handle connections (`dialing`), joins and replacements (`replacement`, `legacy_replacements`),
-//! draining and leaving (`departure`), moved data directories (`moves`), and operators' requests (`requests`).
+//! draining and leaving (`departure`), moved or cloned data directories (`moves`), and operators' requests
+//! (`requests`).
 //!
 //! Invariants:
 //! * A table from another node is adopted only if it belongs to the same history as the copy, or to a continuation of
@@ -66,19 +65,19 @@ pub struct NodeTableCopy<D: Disk> {
     files: Option<ManifestFiles<D>>,
     /// Whether the files are out of date, and the write that updates them has not started yet.
     is_unwritten: bool,
-    /// The nodes whose original data directory was replaced, as learned from group 0 and from peers. Used while there
-    /// is no table.
+    /// The records of nodes that got a new data directory, as learned from group 0 and from peers. Used while there is
+    /// no table.
     replacements: Vec<Placed>,
-    /// How many times this data directory was moved to a new address. Peers are sent this count. It includes only moves
-    /// that are recorded on disk, so that a crash cannot lower it.
+    /// How many times this data directory was moved to a new address. This node states the count to its peers. The
+    /// count includes only moves that are recorded on disk, so that a crash cannot lower it.
     own_moves: u32,
     /// The warning about another fork of group 0, if this process has received a table from one.
     fork: Option<Notice>,
 }
 
 impl<D: Disk> NodeTableCopy<D> {
-    /// Reads the copy from the data directory `data`, whose id is `own`. The copy is empty if its files are missing or
-    /// both damaged.
+    /// Reads the copy from the data directory at the path `data`. `own` is the id of that directory. The copy is stored
+    /// twice, and is empty if neither file is present and intact.
     pub(crate) async fn read(
         disk: &D,
         data: &Path,
@@ -99,8 +98,8 @@ impl<D: Disk> NodeTableCopy<D> {
         })
     }
 
-    /// Returns whether the cluster has other nodes, which may have copies of any data that this node has lost. `own` is
-    /// this node's manifest.
+    /// Returns whether the cluster has other nodes. Without a table, the answer comes from `own`, this node's manifest
+    /// (the file with its identity).
     pub(crate) fn has_peers(&self, own: &NodeManifest) -> bool {
         let has_peers = self.kept.has_peers(own.incarnation);
         has_peers.unwrap_or(!own.is_sole_founder())
@@ -117,12 +116,13 @@ impl<D: Disk> NodeTableCopy<D> {
         !self.kept.table.rows.is_empty()
     }
 
+    /// Returns whether the files are up to date, with no write pending or in progress.
     pub(super) fn is_durable(&self) -> bool {
         !self.is_unwritten && self.files.is_some()
     }
 
     /// Adopts the table of the local replica of group 0, if it is newer than the copy or belongs to another fork.
-    /// Called after that replica has applied entries. For `promised`, see `adopt_table`.
+    /// Called after that replica has applied entries. `promised` is passed on to `adopt_table`.
     pub(crate) fn learn_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -139,8 +139,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Handles a table that another node has sent. Shard 0 adopts it if it is newer than the copy. For `promised`, see
-    /// `adopt_table`.
+    /// Handles a table that another node has sent. Shard 0 adopts it if it is newer than the copy. `promised` is passed
+    /// on to `adopt_table`.
     pub(crate) fn on_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -165,8 +165,11 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Replaces the copy with `table`, and passes it on to the peers. `promised` is the greatest ballot that this node
-    /// has promised to obey. It helps to decide whether a recovery has left this node out of `table` for good.
+    /// Replaces the copy with `table`, and sends it to the peers.
+    ///
+    /// `promised` is the ballot of the latest forced recovery that this node has agreed to take part in. If `table`
+    /// stems from that recovery and lacks this node's row, the row may still be added, so the node does not count as
+    /// gone for that reason alone.
     fn adopt_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -175,7 +178,7 @@ impl<D: Disk> NodeTableCopy<D> {
         promised: Ballot,
         table: NodeTable,
     ) {
-        // A node that is gone stays gone, even if a later recovery of group 0 forgets that.
+        // A node that is gone stays gone, even if a later recovery of group 0 loses the entry that removed it.
         if self.gone_reason(system.context).is_some() {
             return;
         }
@@ -296,8 +299,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Returns a frame with this node's table, for peers and for nodes of this cluster with which a connection was
-    /// refused. The result is empty if the copy has no table, or if this is not shard 0.
+    /// Returns a frame with this node's table. It is sent to peers, and also during handshakes that end in a refusal.
+    /// The result is empty if the copy has no table, or if this is not shard 0.
     pub(crate) fn table_frame<S: Environment<Disk = D>>(
         &self,
         context: &ShardContext<S>,
@@ -310,7 +313,7 @@ impl<D: Disk> NodeTableCopy<D> {
 }
 
 /// Returns the node table in the state of the local replica of group 0. Returns `None` if that replica is unavailable,
-/// or if the cluster's rules (its version) are older than `Rules::MEMBERS`.
+/// or if the cluster version is below 6 (`Rules::MEMBERS`).
 pub(super) fn applied_table<S: Environment>(system: &mut SystemGroup<'_, S>) -> Option<NodeTable> {
     let group = system.replica()?;
     if group.machine.host.rules() < Rules::MEMBERS {
@@ -328,6 +331,7 @@ pub(super) fn send_to_first_shards<S: Environment>(context: &mut ShardContext<S>
     }
 }
 
+/// Sends `frame` to the peer `to`, but only if that peer is a shard 0 and its binary supports node tables.
 fn send_to_first_shard<S: Environment>(context: &mut ShardContext<S>, to: PeerId, frame: &[u8]) {
     let understands = context.peers.newest_rules_of(to.node) >= Some(Rules::MEMBERS);
     if to.shard == ShardId::FIRST && understands && !frame.is_empty() {

@@ -1,23 +1,23 @@
 //! Helps to distinguish a node from copies of its data directory.
 //!
-//! An operator moves a node by copying its directory to a new address, and may also copy nodes to rehearse a forced
-//! recovery. In both cases, two processes can claim to be the same node. The real one is the process at the address in
-//! the node table (the cluster's list of its nodes).
+//! An operator moves a node by copying its directory to a new address. An operator may also copy nodes to rehearse a
+//! *forced recovery*, which lets a cluster continue after it has lost its quorum. In both cases, two processes can
+//! claim to be the same node. The real one is the process at the address in the node table (the cluster's list of its
+//! nodes).
 //!
-//! A rehearsal is dangerous. A forced recovery marks the lost nodes as *given up* in the table, and adds itself to the
+//! A rehearsal is dangerous. A forced recovery marks the lost nodes as *given up* in the table, and is recorded in the
 //! table's *history*. A real node that adopted such a table would find itself given up, and would exit.
 //!
 //! This file has three mechanisms:
 //!
-//! * Each data directory counts its *moves*, and states the count when it connects. The operator's command *confirms* a
-//!   move: it sends the nodes the new count, and the boot id of the process that answered at the new address. The
-//!   original directory keeps its lower count, and is refused.
-//! * `node_locations` lists the addresses that the network layer *probes*: it connects only to find out which process
-//!   answers there.
+//! * Each data directory counts its *moves*, and states the count when it connects. After a move, the operator's
+//!   command *confirms* the higher count to the nodes. The original directory keeps its lower count, and is refused.
+//! * `node_locations` lists the addresses that the network layer *probes*. A probe is a short connection that finds out
+//!   which process answers at an address.
 //! * `find_copied_node` and `is_suspect` recognise messages from a copy that was recovered by force.
 //!
-//! Moves are counted from cluster version 11 (`Rules::TRUST`) on. `NodeTableCopy` is this node's local node table, and
-//! has nothing to do with copied directories.
+//! Moves are counted from cluster version 11 (`Rules::TRUST`) on. An `Incarnation` is the id of a data directory.
+//! `NodeTableCopy` is this node's local node table, and has nothing to do with copied directories.
 
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeTableCopy;
@@ -41,7 +41,7 @@ const HEARD_LATELY_TICKS: u64 = 60_000;
 const STARTING_TICKS: u64 = 200;
 
 /// Returns the addresses that the network layer of this shard should probe, the peers that it must disconnect, and this
-/// node's own counts of moves and recoveries.
+/// node's own counts of moves and recoveries. `twins` records the processes that this shard has admitted or refused.
 pub(crate) fn node_locations<S: Environment>(
     context: &ShardContext<S>,
     twins: &Twins,
@@ -52,9 +52,9 @@ pub(crate) fn node_locations<S: Environment>(
         .given_up
         .iter()
         .filter(|_| context.facts.shard == ShardId::FIRST);
-    // A node is contested if a process was recently refused under its name. Probe it only from cluster version
-    // `Rules::TRUST` on. An older binary would mistake the probe for a peer, and close its existing connection to this
-    // node.
+    // A node is contested if a process that claimed to be that node was recently refused. Probe such nodes only from
+    // cluster version `Rules::TRUST` on. An older binary would mistake the probe for a peer, and close its existing
+    // connection to this node.
     let contested = twins
         .contested(context)
         .into_iter()
@@ -77,8 +77,8 @@ pub(crate) fn node_locations<S: Environment>(
     }
 }
 
-/// Returns the address of `row` as the target of a probe. A probe accepts an answer from any shard, and opens no peer
-/// connection. `key` stands in for the node id, because a former node and its successor share an id.
+/// Returns the address of `row` as the target of a probe, which any shard may answer. `key` is a number that identifies
+/// the target. It replaces the node id, because a former node and its successor have the same id.
 fn probe_address(key: u16, row: &NodeRow) -> PeerAddress {
     PeerAddress {
         peer: PeerId {
@@ -90,11 +90,11 @@ fn probe_address(key: u16, row: &NodeRow) -> PeerAddress {
     }
 }
 
-/// Returns the rows of the former nodes to probe. They may have missed a forced recovery, and so could still form a
+/// Returns the rows of the former nodes to probe. They may have missed a forced recovery, and could then still form a
 /// quorum among themselves.
 ///
-/// These are the nodes that were given up and, if there has been a recovery, also those that were replaced or removed.
-/// A row is left out if a current node has taken over its address.
+/// Nodes that were given up are included. Replaced and removed nodes are included if there has been a recovery. A row
+/// is left out if a current node has taken over its address.
 pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
     let was_recovered = !table.revision.history.recoveries().is_empty();
     let is_given_up = |row: &&NodeRow| match row.end {
@@ -133,8 +133,8 @@ impl<D: Disk> NodeTableCopy<D> {
             system.context.facts.boot_id,
         );
         let mut is_changed = false;
-        // Accept a count for this directory only if it names this process, so that the original cannot adopt the copy's
-        // count.
+        // `life` is the boot id of the process that answered at the new address. Accept a count for this node's own
+        // directory only if that is this process. Otherwise the original directory would adopt the count of its copy.
         for confirmed in moves
             .iter()
             .filter(|it| it.incarnation != own || it.life == boot_id)
@@ -180,8 +180,9 @@ impl<D: Disk> NodeTableCopy<D> {
 /// Checks whether `table`, which an unverified process has sent, stems from a forced recovery of a copy of a node.
 /// Returns the node that was apparently copied. Adopting such a table would make the real nodes exit.
 ///
-/// A recovery continues from the log of one node, its *keeper*. A real keeper that is in contact with this node would
-/// have sent the new table itself. So if the keeper was heard recently, the recovery must have used a copy.
+/// A recovery continues from the log of one node, its *keeper*. If the real keeper had been recovered and were in
+/// contact with this node, this node would already know the recovery. So if the keeper was heard recently, assume that
+/// a copy was recovered.
 pub(crate) fn find_copied_node<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,
@@ -215,8 +216,8 @@ pub(crate) fn find_copied_node<S: Environment>(
         .first()
         .and_then(|it| nodes.row_numbered(it.ballot.keeper()));
     let original = match keeper {
-        // This node is named as the keeper, but does not know the recovery. It may be the real keeper, restarted from
-        // an older disk. That is ruled out if it still hears a node that the recovery gave up.
+        // The recovery names this node as its keeper, yet this node does not know it. Either a copy was recovered, or
+        // this node was restarted from an older disk. Assume a copy if this node still hears a node that `table` drops.
         Some(own) if own.node == context.node => nodes
             .rows
             .iter()
@@ -239,9 +240,10 @@ fn was_heard_lately<S: Environment>(context: &ShardContext<S>, node: NodeId) -> 
     )
 }
 
-/// Returns whether a process that connects as `node` claims a move or a recovery that this node does not know, although
-/// `node` was heard recently. The process may be a copy from a rehearsal, whose node table would make the real nodes
-/// exit.
+/// Returns whether a process that connects as `node` may be a copy from a rehearsal. Both of these must hold:
+///
+/// * Its `counts` show more moves or recoveries than this node knows.
+/// * `node` was heard recently.
 pub(crate) fn is_suspect<S: Environment>(
     context: &ShardContext<S>,
     node: NodeId,

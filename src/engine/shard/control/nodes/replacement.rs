@@ -1,19 +1,17 @@
 //! Lets a *blank* node, which belongs to no cluster, join a cluster or replace a node whose data directory is lost.
 //!
-//! Group 0 (the metadata group) records which data directory, identified by its *incarnation*, has which node number.
-//! Each node stores its own identity in a file, its *manifest*. For a replacement, the operator's command sends two
-//! requests, and repeats each until it has taken effect:
+//! The id of a data directory is its *incarnation*. Group 0 (the metadata group) records the incarnation of each node
+//! number. Each node stores its own identity in a file, its *manifest*. For a replacement, the operator's command sends
+//! two requests, and repeats each until it has taken effect:
 //!
-//! ```text
-//!   Replace ──> leader of group 0   commits that the node number has a new data directory; all nodes then
-//!                                   admit the new directory, and refuse the lost one
-//!   Join ─────> blank node          writes its manifest: the cluster, its node number, and the index of the
-//!                                   entry of group 0 that admitted it
-//! ```
+//! 1. `Replace` goes to the leader of group 0, which commits the new incarnation for the node number. The nodes then
+//!    admit the new directory, and refuse the lost one. The answer contains a `Welcome`, which describes the cluster.
+//! 2. `Join` takes the `Welcome` to the blank node. The node writes its manifest: the cluster, its node number, and the
+//!    index of the entry of group 0 that admitted it.
 //!
 //! The new node creates replicas by itself only for groups that are created after that entry. The replicas of the lost
-//! node are replaced like any other lost replica: see `replica::members`. The replica of group 0 comes first, because
-//! the node learns everything else from it.
+//! node are replaced like any other lost replica: see `replica::members`. The replica of group 0 is replaced first,
+//! because the node learns about the cluster from it.
 //!
 //! If the new node restarts before it has that replica, it may no longer know its peers. They send it the node table
 //! (the list of the cluster's nodes) when they connect. Clusters older than cluster version 6 have no node table, so
@@ -37,7 +35,7 @@ use margay_wire::admin::{
 };
 use margay_wire::refusal::Refusal;
 
-/// The result of a request that this node join a cluster.
+/// The result of `NodeTableCopy::join`.
 pub(crate) enum JoinOutcome {
     /// The request is finished, with this answer.
     Answered(NodeReplaced),
@@ -104,8 +102,13 @@ impl<D: Disk> NodeTableCopy<D> {
 }
 
 /// Handles a request to replace the data directory `lost` by that of `new`, under the same node number. Runs on the
-/// leader of group 0. If the change is valid but not applied yet, proposes it and fails with `NOT_READY`, so that the
-/// requester repeats the request.
+/// leader of group 0.
+///
+/// If the change is valid but not applied yet, proposes it and fails with `NOT_READY`, so that the requester repeats
+/// the request. Once the change is applied, returns `InForce`.
+///
+/// Clusters with a node table use `replace_row`. In older clusters, the query `Directory` lists the nodes, `Places`
+/// lists the past replacements, and the command `PlaceChange` makes a new one.
 pub(crate) fn replace_directory<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -143,7 +146,8 @@ pub(crate) fn replace_directory<S: Environment>(
     if !known.any(|node| (node.node, node.incarnation) == (new.node, lost)) {
         return Ok(NodeReplaced::NoSuchNode);
     }
-    // A node that is still connected is not lost, so the operator has named it by mistake.
+    // Refuse to replace this node or a connected peer, because neither is lost. `newest_rules_of` returns `Some` for a
+    // connected peer.
     if new.node == manifest.current().node
         || system.context.peers.newest_rules_of(new.node).is_some()
     {
@@ -153,8 +157,11 @@ pub(crate) fn replace_directory<S: Environment>(
     Err(NOT_READY)
 }
 
-/// Implements `replace_directory` for a cluster that has a node table. A repeated request may correct the address of
-/// the new node.
+/// Implements `replace_directory` for a cluster that has a node table.
+///
+/// If the new directory already has a row, the request is a repetition, which may correct the address. The answer is
+/// `OtherCluster` if that row cannot stem from this request: it has another node number, is marked as gone, or belongs
+/// to a founding node (`since` is zero).
 fn replace_row<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,

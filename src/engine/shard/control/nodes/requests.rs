@@ -1,8 +1,8 @@
 //! Handles operators' requests about the node table, which lists the cluster's nodes with their addresses and states.
 //!
-//! Any node can return its own copy of the table, and can accept new addresses. Neither needs a quorum, so both work
-//! after all addresses have changed. Other changes go to the leader of group 0 (the metadata group), which owns the
-//! table.
+//! Any node can return its own copy of the table, and can store new addresses for its peers. These two requests need no
+//! quorum, so they work even if the nodes cannot reach each other because all addresses have changed. Other changes go
+//! to the leader of group 0 (the metadata group), which owns the table.
 
 use super::applied_table;
 use super::replacement::welcome;
@@ -23,9 +23,9 @@ use margay_wire::admin::{
 use margay_wire::genesis::check_address;
 use margay_wire::refusal::Refusal;
 
-/// How long a connected node must be silent before it may be removed or replaced: three seconds, to which
-/// `is_connected` adds `extra_ticks`. A node that hangs does not close its connections, so an open connection does not
-/// prove that it works.
+/// How long a connected node must be silent before it may be removed or replaced: three seconds, or longer if the
+/// election timeout was raised. A node that hangs does not close its connections, so an open connection does not prove
+/// that it works.
 const DEAD_TICKS: u64 = 300;
 
 impl<D: Disk> NodeTableCopy<D> {
@@ -72,7 +72,8 @@ impl<D: Disk> NodeTableCopy<D> {
         {
             return Ok(Err(NodeRefusal::Invalid(error.to_string())));
         }
-        // Ignore the addresses of nodes that this node does not know yet. They arrive with a later table.
+        // Keep only addresses that are newer than those in the table. Addresses of unknown nodes are dropped too, and
+        // arrive with a later table.
         let mut newer = addresses;
         newer.retain(|new| table.members().any(|row| new.outranks(row)));
         if newer.is_empty() && self.is_durable() {
@@ -108,7 +109,7 @@ impl<D: Disk> NodeTableCopy<D> {
 /// Handles a request to the leader of group 0 to change the node table (`Make`), or only to show the effect of a change
 /// (`Plan`).
 ///
-/// If a change to be made is not applied yet, this proposes it and fails with `NOT_READY`. The requester repeats the
+/// If the change of a `Make` is not applied yet, proposes it and fails with `NOT_READY`. The requester repeats the
 /// request until it gets the new table.
 pub(crate) fn change_nodes<S: Environment>(
     system: &mut SystemGroup<'_, S>,
@@ -155,8 +156,8 @@ pub(crate) fn change_nodes<S: Environment>(
     Ok(Ok(changed))
 }
 
-/// Makes the checks of a change that the state machine of group 0 cannot make, such as whether a node is still
-/// connected. Also removes this node's own row from a `Merge`.
+/// Makes the checks that the state machine of group 0 cannot make, such as whether a node is still connected. Refuses
+/// `Activate` and `Release`, which operators may not request. Also removes this node's own row from a `Merge`.
 fn check_change<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,
@@ -164,8 +165,8 @@ fn check_change<S: Environment>(
 ) -> Result<Result<(), NodeRefusal>, Refusal> {
     let own = context.facts.incarnation;
     if let NodeChange::Merge { rows, lost } = change {
-        // After an operator has recovered group 0 by force, `Merge` adds the rows that other nodes know. The operator
-        // has chosen to continue from this node's log, so ignore their rows about this node.
+        // `Merge` follows a forced recovery of group 0, and adds rows from the tables of other nodes. The operator has
+        // chosen to continue from this node's log, so this node's own row must stay as it is.
         rows.retain(|row| row.incarnation != own);
         if lost.contains(&own) {
             return Ok(Err(NodeRefusal::Connected));

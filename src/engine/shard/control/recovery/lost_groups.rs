@@ -1,8 +1,9 @@
-//! Handles groups that a failure has lost entirely, as part of a forced recovery.
+//! Restarts groups that have lost all their replicas. This is part of a *forced recovery*, with which an operator lets
+//! a cluster continue after a loss of quorum.
 //!
-//! If no replica of a group is left, an operator can give up its data, so that the rest of its keyspace stays usable.
-//! The group restarts empty on one node, and the restart is added to its *history* (its list of forced recoveries).
-//! Group 0, the metadata group, then adds the other replicas.
+//! The operator gives up the group's data, so that the rest of its keyspace (a set of groups) stays usable. The group
+//! restarts empty on one node, and the restart is added to its *history* (its list of forced recoveries). Group 0, the
+//! metadata group, then adds the other replicas.
 //!
 //! If group 0 itself has lost the entries that created groups, `skip_group_numbers` keeps their ids from being reused.
 
@@ -18,8 +19,9 @@ use margay_wire::admin::system::{BirthSettings, Creations};
 use margay_wire::admin::{GroupsCountOn, RecoveryAnswer, RecoveryRestart, ReplicaRecovered};
 use margay_wire::refusal::Refusal;
 
-/// Plans the restart of a lost group on this node, and returns the description of its new, empty replica. If the group
-/// cannot restart, `Ok(Err(_))` has the answer for the operator.
+/// Plans the restart of the lost group `id` on this node, and returns the description of its new, empty replica. `run`
+/// identifies the operator's recovery attempt. Returns `Ok(Err(answer))` if the group cannot restart, for example
+/// because an attempt with a higher number (ballot) has taken over.
 pub(crate) fn plan_restart<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     promise: &mut PromisedBallot,
@@ -49,9 +51,9 @@ pub(crate) fn plan_restart<S: Environment>(
     new_replica.stamp(stamp);
     let keyspace = creation.keyspace;
     let settings = system.ask(&BirthSettings { keyspace })?;
-    // The group's log indexes start over, but its serial numbers, such as fencing tokens, must keep growing. So raise
-    // the era, which is the high part of those numbers. Add two for each known recovery, because the group may also
-    // have had a recovery that it never reported to group 0.
+    // The group's log indexes start over, but its serial numbers, such as fencing tokens, must keep growing. The high
+    // part of those numbers is the *era*, so raise it. Add two for each known recovery: one for that recovery, and one
+    // in case the group had another that it never reported to group 0.
     let first = settings.as_deref().and_then(Settings::decode);
     let first = first.filter(|_| system.context.rules() >= Rules::READERS);
     let later =

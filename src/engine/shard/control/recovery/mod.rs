@@ -1,16 +1,18 @@
 //! The node-wide parts of a forced recovery, with which an operator lets a group continue after it has lost its quorum.
 //! The work on each replica is in `repair::forced_recovery`.
 //!
+//! Each recovery attempt has a unique number, its *ballot*. Group 0 is the group that stores the cluster's metadata. A
+//! node creates replicas as the log of group 0 directs, and records its position in that log in its *manifest* file.
+//!
 //! ```text
-//!   promised_ballot   keeps concurrent runs of a recovery apart, by the unique number (ballot) of each run
+//!   promised_ballot   uses ballots to keep concurrent attempts from interfering
 //!   lost_groups       restarts a group without data if none of its replicas is left
-//!   system_history    rolls back the node's manifest after a recovery of group 0, the metadata group
+//!   system_history    rolls back the position in the manifest after a recovery of group 0
 //! ```
 //!
 //! Invariants:
-//! * A shard obeys no run whose ballot is lower than the greatest ballot that the shard knows.
-//! * The manifest file records how far the node has followed the log of group 0 in creating replicas. After a recovery
-//!   of group 0, the node follows that log no further until this position has been rolled back.
+//! * A shard rejects an attempt whose ballot is lower than the greatest that the shard has seen.
+//! * After a recovery of group 0, the node creates no further replicas from that log until the position is rolled back.
 
 pub(crate) mod lost_groups;
 pub(crate) mod promised_ballot;

@@ -1,9 +1,10 @@
 //! Keeps two concurrent forced recoveries from interfering with each other. Each run of `margay recover apply` has a
-//! unique number, its *ballot*. A node promises to obey no run with a lower ballot than the greatest that it has seen.
+//! unique number, its *ballot*. As in Paxos, a node promises to reject runs whose ballot is lower than the greatest
+//! that it has seen.
 //!
 //! Shard 0 writes the promised ballot into the node's manifest file before it answers. The other shards learn the
-//! ballot because a run inspects each replica before it changes any. A manifest of an older format has no field for the
-//! ballot, so the promise then ends with the process.
+//! ballot from the run's first requests, which only inspect replicas. An older format of the manifest has no field for
+//! the ballot. With that format, a restart forgets the promise.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
@@ -31,8 +32,8 @@ impl PromisedBallot {
         self.ballot
     }
 
-    /// Promises to obey no run with a lower ballot than that of `request`. Returns the greatest promised ballot, which
-    /// may belong to another run.
+    /// Promises to reject runs whose ballot is lower than that of `request`. Returns the greatest promised ballot,
+    /// which may belong to another run.
     ///
     /// # Errors
     /// Returns `NotFormed` if the run is for another cluster. Returns `NotReady` until the promise is durable, and the
@@ -55,8 +56,8 @@ impl PromisedBallot {
         Err(Refusal::NotReady { retry_after_ms })
     }
 
-    /// Records the ballot of `run`. Returns the promised ballot if that is greater, in which case the run must not be
-    /// obeyed.
+    /// Records the ballot of `run`. Returns `None` if the run may proceed, or else the greater ballot that supersedes
+    /// it.
     ///
     /// # Errors
     /// Returns `NotFormed` if the run is for another cluster.

@@ -1,12 +1,12 @@
-//! Rolls back the node's manifest after a forced recovery of group 0 (the metadata group).
+//! Rolls back the node's manifest file after an operator has recovered group 0 (the metadata group) by force.
 //!
-//! The manifest file records up to which index of group 0 the node has created its replicas of new groups. A forced
-//! recovery starts a new *history* of group 0. It may lose entries that the node has already carried out, and their
+//! Entries of group 0 make the node create replicas of new groups. The manifest records the index up to which the node
+//! has done so (`created_up_to`). A forced recovery may lose entries that the node has already carried out, and their
 //! indexes are then reused. For example, if the manifest says 100 and the recovery kept only 90 entries, the node would
 //! skip a group that the new entry 95 creates.
 //!
-//! So before it creates any further replica, the node durably lowers the recorded index to the last index that both
-//! histories share.
+//! So the manifest also records the *history* of group 0, which is its list of forced recoveries, as a number. If the
+//! history changes, the node first lowers the recorded index to the last entry that the new recoveries kept.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -44,8 +44,8 @@ impl SystemHistory {
         if !group.belongs_to(&history) || is_creating || !manifest.can_write() {
             return Self::Waiting;
         }
-        // The recorded history may not be an ancestor of the current one. It is then unknown where the two diverged, so
-        // use only the last recovery. That may roll back too little, which is safe: a replica that is not created is
+        // Find the recoveries that followed the recorded history. If that history is not a prefix of the current one,
+        // use only the last recovery. This may roll back too little, which is the safe direction. A missing replica is
         // reported and replaced, whereas a replica that is created twice could vote twice.
         let last = history.recoveries().last().map(std::slice::from_ref);
         let since = history
@@ -57,8 +57,8 @@ impl SystemHistory {
             .map(|recovery| recovery.kept)
             .min()
             .unwrap_or_default();
-        // A node that has just joined has recorded the index of the entry that admitted it, but no history yet. All
-        // recoveries came before that entry, so the node must not roll back past it.
+        // A node that has just joined has recorded the index of the entry that admitted it, but no history yet. The
+        // recoveries happened before it joined, so keep its index.
         let own = system
             .context
             .nodes

@@ -21,8 +21,8 @@ pub struct PeerId {
     pub shard: ShardId,
 }
 
-/// A shard of another node to which a connection is kept, with its address. Of two nodes, the one with the smaller id
-/// opens the connection.
+/// A peer to which a shard keeps a connection, with its address. Of two nodes, the one with the smaller id opens the
+/// connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
     /// The shard at the other end.
@@ -35,28 +35,33 @@ pub struct PeerAddress {
 
 /// The information that a shard's network layer needs to detect two processes that claim to be the same node.
 ///
-/// That happens when a data directory is copied, or moved to another host. The cluster's table of nodes decides: the
-/// process that answers at the address in the table is the real node.
+/// That happens when a data directory is copied, or moved to another host. The real node is the process that answers at
+/// the address in the cluster's table of nodes.
+///
+/// An operator may also run a *forced recovery*, which excludes lost nodes from the cluster. It may be rehearsed on
+/// copies, whose table must then not reach the real nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeLocations {
     /// The address of this node in the table of nodes. If another process answers there as this node, this process must
-    /// end.
+    /// exit.
     pub own: Option<PeerAddress>,
-    /// The numbers of moves and forced recoveries that this node states when it opens a connection.
+    /// The counters that this node sends in its handshake: how often it was moved, and how many forced recoveries it
+    /// knows.
     pub counts: Counts,
-    /// Whether this node was ever moved to another address.
+    /// Whether this node was ever moved to another address. If so, it may be a copy, and does not send its table to the
+    /// nodes in `given_up`.
     pub is_moved: bool,
-    /// Whether any node was ever moved. If so, the table of nodes is not sent to nodes in `given_up` that run an old
-    /// binary. Such a binary cannot tell whether the table comes from a copy of a node.
+    /// Whether any node was ever moved. If so, this node withholds its table from those nodes in `given_up` that run an
+    /// old binary. Such a binary would accept even the table of a copy.
     pub has_moves: bool,
-    /// The addresses of the nodes that a forced recovery excluded from the cluster. If such a node runs again, it ends
-    /// when it receives the table of nodes.
+    /// The addresses of the nodes that a forced recovery excluded. If such a node runs again, it exits when it receives
+    /// the table of nodes.
     pub given_up: Vec<PeerAddress>,
     /// The addresses of the nodes for which two processes appear to be connecting. The process that answers at the
     /// address is the real node.
     pub contested: Vec<PeerAddress>,
-    /// The peers whose connections must be closed. Either the peer stated fewer moves than its node now has, or another
-    /// process answers at the node's address.
+    /// The peers to disconnect. Either the peer's handshake had an outdated count of moves, or another process answers
+    /// at its node's address.
     pub moved_away: Vec<PeerId>,
 }

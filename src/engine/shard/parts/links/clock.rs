@@ -18,8 +18,9 @@ pub trait Clock {
         None
     }
 
-    /// Returns the wall-clock time in milliseconds since 1970. It is used only to date audit records, and to cap the
-    /// date that is recorded for a backup. If it is `None`, the commands of operators get no audit records.
+    /// Returns the wall-clock time in milliseconds since 1970. It dates the audit records of operators' commands, and
+    /// keeps a backup from being dated in the future. The default implementation returns `None`, which disables audit
+    /// records.
     fn date_ms(&self) -> Option<u64> {
         None
     }
@@ -61,9 +62,9 @@ impl ThreadTime {
         }
     }
 
-    /// Returns how long other threads or a hypervisor have kept this thread from running since the sample `before`,
-    /// which was taken `passed_ns` ago. Returns `None` if the thread has slept meanwhile, because the length of a sleep
-    /// is not known.
+    /// Returns how long other threads or a hypervisor have kept this thread from running between the earlier sample
+    /// `before` and `self`. `passed_ns` is the time between the two. Returns `None` if the thread has slept meanwhile,
+    /// because the length of a sleep is not known.
     pub fn lost_ns(self, before: Self, passed_ns: u64) -> Option<u64> {
         let ran_ns = self.ran_ns.saturating_sub(before.ran_ns);
         (self.sleep_count == before.sleep_count).then(|| passed_ns.saturating_sub(ran_ns))

@@ -23,18 +23,19 @@ pub trait Environment: 'static {
         Vec::new()
     }
 
-    /// Returns the progress of the node in founding a cluster, and the state of its child processes. Threads outside of
-    /// the shards track both.
+    /// Returns how far the node has got in founding a cluster, and the state of its child processes (the protocol
+    /// proxies).
     #[must_use]
     fn service_state() -> ServiceState {
         ServiceState::default()
     }
 
-    /// Records that a member of `cluster` has contacted this node, which belongs to no cluster yet.
+    /// Records that a member of `cluster` has contacted this node while this node belongs to no cluster. The default
+    /// implementation does nothing.
     fn note_member_contact(_cluster: ClusterId) {}
 
-    /// Returns the problems of the node's child processes (the etcd proxy and the JSON proxy), as reasons for
-    /// `margay health`.
+    /// Returns the problems of the node's child processes (the etcd proxy and the JSON proxy). `margay health` shows
+    /// each as a code and a text.
     #[must_use]
     fn child_problems() -> Vec<(Code, String)> {
         Vec::new()

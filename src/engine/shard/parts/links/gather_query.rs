@@ -22,10 +22,10 @@ pub(crate) enum GatherQuery {
     Logs,
     /// Asks for the state of the connections to other nodes, and for the groups that are in joint consensus.
     Quorums,
-    /// Asks for the shard's resource usage. The value is the disk's free space in bytes, if known. Shard 0 puts it into
-    /// the merged response.
+    /// Asks for the shard's resource usage. The value is the disk's free space in bytes, if known. It is not an input
+    /// to the query: shard 0 copies it into the merged response.
     Usage(Option<u64>),
-    /// Asks for the time that commands spend in each stage.
+    /// Asks for the time that commands spend in each stage of their processing.
     Times,
 }
 
@@ -44,14 +44,14 @@ pub(crate) enum GatherPart {
     Quorums(QuorumsReport),
     /// The shard's resource usage.
     Usage(Box<UsageReport>),
-    /// The time that the shard's commands spent in each stage.
+    /// The time that the shard's commands spent in each stage of their processing.
     Times(CommandTimes),
 }
 
 /// One shard's part of the status of a node.
 #[derive(Debug)]
 pub(crate) struct StatusPart {
-    /// The counters of the shard, and how full it is.
+    /// The shard's counters and its use of space.
     pub(crate) shard: ShardStatus,
     /// One page of the shard's replicas, in the order of their groups. The request gives the first group and the page
     /// size.
@@ -60,14 +60,12 @@ pub(crate) struct StatusPart {
     pub(crate) more_from: Option<GroupId>,
     /// The problems of the shard.
     pub(crate) health: Vec<HealthReason>,
-    /// The groups that the shard knows:
-    ///
-    /// * with `None`, if the group has a replica here, whether intact or damaged;
-    /// * with a replica number, if the shard has a record that this replica was removed.
+    /// The groups that have or had a replica on this shard. The second element is `None` if the replica is present,
+    /// whether intact or damaged. It is the replica's number if the shard has a record of its removal.
     pub(crate) known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }
 
-/// Defines an accessor for each variant of `GatherPart`.
+/// Defines an accessor for each variant of `GatherPart`, which returns `None` for the other variants.
 macro_rules! parts {
     ($($name:ident: $variant:ident -> $part:ty;)*) => {
         impl GatherPart {

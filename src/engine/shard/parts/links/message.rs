@@ -44,9 +44,11 @@ pub(crate) enum SiblingPayload {
         /// The frame, header included.
         bytes: Vec<u8>,
     },
-    /// The sender has processed this many bytes from the receiver, so the receiver may send more.
+    /// Flow control: the sender has processed this many of the bytes that the receiver forwarded to it. The receiver
+    /// may forward more.
     Consumed(ConsumedBytes),
-    /// The address and identity of a client of the sender. It precedes the first frame forwarded for that connection.
+    /// The address and identity of a client that is connected to the sender. This message precedes the first `Frame` of
+    /// that connection.
     Origin(ConnectionId, Box<Origin>),
     /// A client connection of the sender was closed.
     Disconnected(ConnectionId),
@@ -66,22 +68,23 @@ pub(crate) enum SiblingPayload {
         /// All nodes of the cluster.
         nodes: NodeStates,
     },
-    /// To shard 0: the sender knows that the node is leaving the cluster, and reports its remaining replicas.
+    /// To shard 0, while this node is leaving the cluster: how many replicas the sender has left.
     ReplicasHeld {
         /// The revision of the table of nodes that shows the node as leaving.
         revision: Revision,
         /// The number of replicas that the sender still has, not counting group 0.
         count: u32,
     },
-    /// The sizes of the largest state machines on the sender. When memory is exhausted, the shards use them to choose a
-    /// replica that must drop its state from memory.
+    /// The sizes of the sender's largest state machines. When memory is exhausted, the shards compare these sizes to
+    /// choose the replica that must unload its state.
     LargestStates(LargestStates),
-    /// A replica of the sender has lost votes or entries that it had acknowledged, so the node's disk was rolled back.
+    /// The sender has detected that the node's disk was rolled back to an older state, which loses votes or
+    /// acknowledged entries.
     DiskRollback,
-    /// From shard 0: a disk rollback may have erased replicas that the node had created. This concerns the creations in
-    /// the log of group 0 up to this index.
+    /// From shard 0: a disk rollback may have erased replicas that this node had created. Any replica that group 0
+    /// ordered at or before this log index may be affected.
     CreationsDoubted(Index),
-    /// From shard 0: the versions that groups should have.
+    /// From shard 0: the cluster version and the versions of the state machines, to which groups should upgrade.
     Versions(Versions),
     /// From shard 0: the placement policies of all groups.
     Policies(Arc<Policies>),
@@ -91,34 +94,37 @@ pub(crate) enum SiblingPayload {
     Audit(Box<AuditRecord>),
     /// From shard 0: the node's election timeout, and whether its leaders use leases.
     Timing(TimingSettings),
-    /// To shard 0: the sender has completed the change of the election timeout that has this number.
+    /// To shard 0: the sender has completed a change of the election timeout. The value is the sequence number of the
+    /// change.
     TimingChanged(u64),
     /// To shard 0: the sender cannot write a log record until the manifest has this format version.
     RaiseFormat(u16),
     /// From shard 0: the manifest now has this format version.
     FormatRaised(u16),
-    /// From shard 0: the groups that exist and the groups that were deleted. The list covers all group ids up to the
-    /// given one, even those that a forced recovery of group 0 has lost.
+    /// From shard 0: the list of existing and deleted groups. The list counts as up to date for all group ids up to the
+    /// given one.
     Census(Arc<Census>, GroupId),
     /// From shard 0: replicas that the receiver must create.
     Create(Vec<NewReplica>),
     /// From shard 0: an empty replica to create, which restarts a group that has lost all its replicas.
     CreateEmpty(Box<NewReplica>),
-    /// To shard 0: the creation records of the sender's replicas of these groups are durable.
+    /// To shard 0: the sender has durably logged the creation of its replicas of these groups.
     CreationsLogged(Vec<GroupId>),
     /// From shard 0: the manifest records that the replicas of these groups were created, so they may start.
     CreationsRecorded(Vec<GroupId>),
-    /// A message about a membership change, which shard 0 relays between other shards and other nodes.
+    /// A message about a step of a group's membership change. Shard 0 relays these between its siblings and other
+    /// nodes.
     ///
-    /// * To shard 0: the node is the destination, and `None` stands for the leader of group 0.
-    /// * From shard 0: the node is the source.
+    /// * To shard 0: the `NodeId` is the destination. `None` means the leader of group 0.
+    /// * From shard 0: the `NodeId` is the source.
     Step(Option<NodeId>, Box<StepWord>),
-    /// From shard 0: a copy of the cluster map, which the receiver gives to clients while shard 0 does not respond.
+    /// From shard 0: a copy of the cluster map, which clients use to route requests. The receiver serves this copy
+    /// whenever shard 0 is unresponsive.
     MapCopy(Arc<ClusterMap>),
     /// To shard 0: the sender has received the copy of the cluster map with this version.
     MapCopied(Index),
-    /// To shard 0: checks that shard 0 is responsive, before a request for the cluster map or for information about the
-    /// node is forwarded to it.
+    /// To shard 0: checks that shard 0 is responsive. A shard sends this before it forwards a client's request for the
+    /// cluster map or for node information.
     Ping,
     /// From shard 0: the response to `Ping`.
     Pong,
@@ -147,8 +153,8 @@ pub(crate) struct ConsumedBytes {
 
 impl ConsumedBytes {
     /// Returns whether to acknowledge the bytes now. Requests are acknowledged without delay, because the forwarding
-    /// shard refuses new requests while too many bytes are unacknowledged. Answers are numerous, and are acknowledged
-    /// in larger amounts.
+    /// shard refuses new requests while too many bytes are unacknowledged. Answers are acknowledged in batches of at
+    /// least `FORWARDED_ANSWER_ACK_BYTES`.
     pub(crate) const fn is_report_due(&self) -> bool {
         self.requests > 0 || self.answers >= FORWARDED_ANSWER_ACK_BYTES
     }

@@ -1,10 +1,9 @@
 //! The interface through which a shard sends to the network. The server implements it with sockets, and the simulator
 //! with a virtual network.
 //!
-//! A shard appends frames to its connections, and names the *peers* (shards of other nodes) that it wants to be
-//! connected to. All frames that are appended for a connection in one turn (one iteration of the shard's event loop)
-//! are sent together at the end of that turn. No call blocks, and no call reports whether the bytes arrived. Frames for
-//! a closed connection are dropped.
+//! A shard uses it to queue frames, and to list the *peers* (shards of other nodes) that it wants connections to.
+//! Queued frames are sent together at the end of the current iteration of the shard's event loop. No call blocks, and
+//! no call reports whether the bytes arrived. Frames for a closed connection are dropped.
 
 use crate::shard::parts::links::address::{ConnectionId, PeerAddress, PeerId};
 use crate::shard::parts::links::message::SiblingMessage;
@@ -17,18 +16,19 @@ pub trait Outbox {
     /// Queues one frame for a client or an operator.
     fn send_client(&mut self, connection: ConnectionId, frame: &[u8]);
 
-    /// Returns whether a frame of this size fits into the connection's send queue. If not, the caller should replace a
-    /// large answer with a refusal that makes the client retry later. `send_client` accepts the frame either way.
+    /// Returns whether a frame of this size fits into the connection's send queue. The limit is advisory: `send_client`
+    /// accepts the frame either way. If a large answer does not fit, the caller should send a short "retry later"
+    /// instead.
     fn has_capacity(&self, _connection: ConnectionId, _frame_bytes: usize) -> bool {
         true
     }
 
-    /// Queues bytes for a peer. They are either complete frames, or the head of a frame whose log records follow
-    /// through `send_peer_records`.
+    /// Queues bytes for a peer. They need not be a whole frame: the log records of a frame may follow its head in later
+    /// calls of this method or of `send_peer_records`.
     fn send_peer(&mut self, peer: PeerId, bytes: &[u8]);
 
-    /// Queues log records for a peer, directly after the previous bytes. `records` points into the buffer of a log
-    /// batch, and keeps that buffer alive.
+    /// Queues log records for a peer, directly after the previous bytes. `records` is a shared reference into a buffer
+    /// of the log, and keeps that buffer alive.
     fn send_peer_records(&mut self, peer: PeerId, records: Slice);
 
     /// Returns the number of bytes that are queued for a peer and not sent yet. Callers use it to bound the queue of a

@@ -1,9 +1,10 @@
 //! Tracks a shard's connections to its *peers* (the shards of other nodes), and sends messages to them.
 //!
-//! Many groups share each connection. To avoid a frame for each small Raft message, the messages of all groups for one
-//! peer are collected during a turn (one iteration of the shard's event loop), and sent in one frame at its end. Each
-//! append is a frame of its own, and its records are sent directly from the log's batch buffers. Messages for a peer
-//! that is not connected are dropped, because Raft repeats every message that matters.
+//! Many Raft groups share each connection. To avoid a frame for each small Raft message, the messages for one peer are
+//! collected during a *turn* (one iteration of the shard's event loop). They are sent in one frame at the end of the
+//! turn. An *append* (AppendEntries with log records) is a frame of its own, and its records are sent directly from
+//! the log's batch buffers. Messages for a peer that is not connected are dropped, because Raft repeats every message
+//! that matters.
 //!
 //! Idle groups become *quiescent*, and send no Raft heartbeats. They rely on the *shard heartbeat* instead, which a
 //! shard sends to each peer for all groups together.
@@ -103,6 +104,7 @@ impl Peers {
         }
     }
 
+    /// Returns the number of shards of `node`, or 1 if the node is unknown.
     pub(crate) fn shard_count(&self, node: NodeId) -> u16 {
         let known = self.shards.iter().find(|(known, _)| *known == node);
         known.map_or(1, |(_, count)| *count)
@@ -165,7 +167,7 @@ impl Peers {
         std::mem::take(&mut self.has_damaged_append)
     }
 
-    /// Returns the peers that should be connected.
+    /// Returns the addresses of the peers that this shard should be connected to.
     pub(crate) fn addresses(&self) -> &[PeerAddress] {
         &self.addresses
     }
@@ -226,8 +228,8 @@ impl Peers {
             .map(|(_, link)| link)
     }
 
-    /// Sends a shard heartbeat to every connected peer. Also repeats the report of whether this shard accepts commands,
-    /// because the first report may have been lost.
+    /// Sends a shard heartbeat to every connected peer. On the wire, it is an empty list of quiescence messages
+    /// (`write_rest`). Also repeats the space report (`write_room`), because an earlier one may have been lost.
     pub(crate) fn send_shard_heartbeats(&mut self, has_space: bool, outbox: &mut impl Outbox) {
         self.scratch.clear();
         write_room(&mut self.scratch, has_space);
@@ -264,7 +266,8 @@ impl Peers {
     }
 
     /// Called when `group` is about to become quiescent. Returns whether each of `nodes` has sent a shard heartbeat at
-    /// or after `tick`. If so, also marks their connections as relied on, so that `take_silent` watches them.
+    /// or after `tick`. If so, also sets `is_relied_on` for their connections, so that `take_silent` reports them if
+    /// their heartbeats stop.
     pub(crate) fn rely_on(&mut self, nodes: &[NodeId], group: GroupId, tick: u64) -> bool {
         let is_heard = |node: &NodeId| {
             let heartbeat = self.last_shard_heartbeat(*node, group);
@@ -330,8 +333,8 @@ impl Peers {
         }
     }
 
-    /// Sends a member a message about an effect chain, the hash by which replicas compare the results of applying
-    /// entries. Returns whether the member is connected.
+    /// Sends a message about a group's *effect chain* to the member on `node`. The effect chain is a running hash with
+    /// which replicas compare the results of applying entries. Returns whether the member is connected.
     pub(crate) fn send_chain(
         &mut self,
         node: NodeId,
@@ -363,8 +366,8 @@ impl Peers {
         }
     }
 
-    /// Sends a frame whose loss the caller tolerates by repeating it. The frame is dropped if the peer is not
-    /// connected, or if its send queue is full.
+    /// Sends an encoded frame, unless the peer is not connected or its send queue is full. The caller must be able to
+    /// repeat a dropped frame.
     pub(crate) fn send_frame(&self, peer: PeerId, frame: &[u8], outbox: &mut impl Outbox) {
         if self.link(peer).is_some() && outbox.peer_backlog_bytes(peer) < PEER_BACKLOG_BYTES_MAX {
             outbox.send_peer(peer, frame);
@@ -381,7 +384,8 @@ impl Peers {
         }
     }
 
-    /// Asks a peer for log entries that a damaged replica lacks, or answers such a request.
+    /// Sends a message about log entries that a damaged replica lacks. It is either the request for them, or the answer
+    /// with the entries in `records`.
     pub(crate) fn send_missing(
         &mut self,
         peer: PeerId,
@@ -396,8 +400,8 @@ impl Peers {
         }
     }
 
-    /// Sends a member a message about kept entries (log entries that a state machine keeps as part of its state), such
-    /// as a request for some, or the entries themselves.
+    /// Sends a message about *kept entries*, such as a request for some, or the entries themselves. These are log
+    /// entries that a state machine keeps as part of its state.
     pub(crate) fn send_kept(
         &mut self,
         (peer, envelope): (PeerId, Envelope),
@@ -538,7 +542,7 @@ mod tests {
         shard: ShardId::FIRST,
     };
 
-    /// A peer that accepts no bytes.
+    /// An outbox whose peer reads nothing, so that the backlog only grows.
     #[derive(Default)]
     struct Stuck {
         backlog_bytes: u64,
@@ -560,7 +564,7 @@ mod tests {
         fn send_sibling(&mut self, _: ShardId, _: SiblingMessage) {}
     }
 
-    /// Appends stop at the window. Small messages continue up to twice that size, and are then dropped.
+    /// Appends stop at their backlog limit. Small messages continue up to twice that size, and are then dropped.
     #[test]
     fn what_waits_for_a_peer_that_takes_nothing_is_bounded() {
         let envelope = Envelope {

@@ -10,8 +10,8 @@ pub struct Principal {
     pub name: String,
     /// The numeric id that stands for `name`.
     pub id: PrincipalId,
-    /// Whether the principal is exempt from role checks, because it is a node of this cluster, or because the settings
-    /// name it as an administrator.
+    /// Whether the principal is exempt from role checks. The nodes of this cluster are exempt, and so are the
+    /// administrators that the settings name.
     pub skips_role_checks: bool,
 }
 
@@ -27,7 +27,7 @@ impl Principal {
     }
 }
 
-/// The remote end of a connection.
+/// The address and the identity of the remote end of a connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origin {
     /// The remote `host:port`.

@@ -1,19 +1,12 @@
 //! Wraps a shard's outbox, to route answers to the shard that has the client's socket, and to apply backpressure.
 //!
-//! A client can request more data at once than its connection can queue. A large answer that does not fit is therefore
-//! replaced with a short refusal:
+//! A client can request more data at once than its connection can queue. If a large answer does not fit, it is replaced
+//! with the short refusal `NotReady`, and the client retries a little later. A small answer is never replaced. Retrying
+//! is safe: a query changes nothing, and a client's session caches the output of a command for retries.
 //!
-//! ```text
-//!   answer ─┬─ it is small, or fits into the queue ──> sent to the client
-//!           └─ it is large, and does not fit ────────> NotReady: the client retries a little later
-//! ```
-//!
-//! So the queued bytes stay bounded, and a client that keeps reading and retrying still gets its answers. Retrying is
-//! safe: a query changes nothing, and a client's session caches the output of a command for retries.
-//!
-//! An answer for a client that is connected to another shard of the node is sent through that shard, which may hang. So
-//! only a limited number of bytes may be queued for it. If even a refusal exceeds that limit, the client's connection
-//! is closed, so that no answer is dropped silently.
+//! The client's socket may belong to a *sibling*, which is another shard of this node. The answer is then forwarded to
+//! that sibling. Because a sibling may hang, the bytes that are queued for it are limited. If a small answer or a
+//! refusal would exceed that limit, the client's connection is closed, so that no answer is dropped silently.
 
 use crate::limits::{
     ANSWER_AT_ONCE_BYTES_MAX, FORWARDED_ANSWER_BYTES_MAX, FORWARDED_ANSWER_BYTES_RESERVED,
@@ -36,7 +29,7 @@ use margay_wire::splitter::Splitter;
 pub(crate) struct ShardOutbox<O> {
     outbox: O,
     own: ShardId,
-    /// The bytes of answers that were forwarded to each other shard, and that it has not acknowledged yet.
+    /// For each sibling, the bytes of the forwarded answers that it has not acknowledged yet.
     answers: SiblingWindow,
     /// Copies the responses to operators' commands, so that their outcome can be logged.
     pub(crate) taps: ResponseTaps,
@@ -53,15 +46,15 @@ impl<O> ShardOutbox<O> {
         }
     }
 
-    /// Called when the shard `by` acknowledges that it has processed this many bytes of answers.
+    /// Called when the shard `by` acknowledges that it has processed `bytes` bytes of forwarded answers.
     pub(crate) fn on_answers_consumed(&mut self, by: ShardId, bytes: usize) {
         self.answers.release(by, bytes);
     }
 }
 
 impl<O: Outbox> ShardOutbox<O> {
-    /// Sends a frame as it is. If the connection belongs to another shard, and the limit of forwarded answers does not
-    /// allow the frame, closes the connection instead.
+    /// Sends a frame without replacing it. If the frame must be forwarded, and would exceed the limit for that sibling,
+    /// closes the connection instead.
     fn send_now(&mut self, connection: ConnectionId, frame: &[u8]) {
         if connection.shard == self.own {
             self.outbox.send_client(connection, frame);
@@ -78,8 +71,7 @@ impl<O: Outbox> ShardOutbox<O> {
     }
 }
 
-/// Returns the `NotReady` refusal that replaces a successful response which does not fit. Returns `None` if `frame` is
-/// not a successful response.
+/// Returns a `NotReady` refusal to send in place of `frame`. Returns `None` if `frame` is not a successful response.
 fn retry_refusal(frame: &[u8]) -> Option<Vec<u8>> {
     let mut splitter = Splitter::default();
     let answer = splitter.split(frame).next()?.ok()?;
@@ -111,6 +103,8 @@ impl<O: Outbox> Outbox for ShardOutbox<O> {
         }
     }
 
+    /// Returns whether a large answer fits. A part of the limit for each sibling is reserved for small answers and
+    /// refusals.
     fn has_capacity(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
         if connection.shard == self.own {
             self.outbox.has_capacity(connection, frame_bytes)

@@ -1,22 +1,22 @@
-//! Flow control for the messages between the shards of a node.
+//! Flow control for the messages between *siblings*, which are the shards of one node.
 //!
-//! A shard that hangs, or is still recovering its log, does not empty its mailbox, so messages for it would pile up
-//! without bound. The sender therefore limits how much may be unacknowledged, for the messages that clients and
-//! operators cause:
+//! A shard that hangs, or is still recovering its log, does not empty its mailbox. Messages for it would pile up
+//! without bound. The sender therefore limits the unacknowledged messages of these kinds:
 //!
-//! | messages | limit | at the limit |
-//! | --- | --- | --- |
-//! | forwarded client requests | `FORWARDED_BYTES_MAX` | the client receives `Overloaded` |
-//! | forwarded answers | `FORWARDED_ANSWER_BYTES_MAX` | large ones must be retried; then connections close |
-//! | queries to all shards | `SCATTER_GATHERS_MAX` | the shard is not asked, and is reported as silent |
+//! * Forwarded client requests, up to `FORWARDED_BYTES_MAX`. At the limit, the client receives `Overloaded`. Messages
+//!   about membership changes share this limit, and are dropped when it is reached.
+//! * Forwarded answers, up to `FORWARDED_ANSWER_BYTES_MAX`. Near the limit, a large answer is replaced with a request
+//!   to retry. At the limit, the client's connection is closed.
+//! * Queries to all shards, up to `SCATTER_GATHERS_MAX`. At the limit, the shard is not asked, and is reported as
+//!   silent.
 //!
-//! Messages about membership changes count as forwarded requests, and are dropped at the limit. Rare messages, such as
-//! the order to create a replica, are not counted.
+//! Rare messages, such as the order to create a replica, are not counted.
 
 use margay_types::ShardId;
 use std::collections::BTreeMap;
 
-/// The unacknowledged amount of one kind of message for each other shard, in bytes or in messages.
+/// Tracks, for one kind of message, how much each sibling has not acknowledged yet. The unit is bytes or messages, as
+/// the caller chooses.
 #[derive(Debug)]
 pub(crate) struct SiblingWindow {
     max: usize,

@@ -1,7 +1,8 @@
-//! Captures the responses to selected requests, so that the outcome of an operator's command can be logged.
+//! Captures the responses to selected requests, so that the outcome of an operator's command can be logged. A selected
+//! request is called *tapped*.
 //!
-//! Many parts of a shard send responses, sometimes long after the request. So the responses are copied where they all
-//! pass: in the shard's outbox.
+//! Many parts of a shard send responses, sometimes long after the request. The responses are therefore copied in one
+//! common place, the shard's outbox.
 
 use crate::shard::parts::links::address::ConnectionId;
 use margay_wire::client::{Answer, response};
@@ -13,12 +14,13 @@ use std::collections::BTreeMap;
 /// Identifies a request by its connection, and by the request number in its frame header.
 pub(crate) type TappedRequest = (ConnectionId, u64);
 
-/// The selected requests, each with its output or refusal once that has been sent. A request stays until the caller
-/// that added it removes it.
+/// The tapped requests. Each maps to `None` until its response is sent, and then to its output or refusal. A request
+/// stays until `remove` is called.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseTaps(BTreeMap<TappedRequest, Option<Result<Vec<u8>, Refusal>>>);
 
 impl ResponseTaps {
+    /// Taps a request, so that its response will be copied.
     pub(crate) fn add(&mut self, request: TappedRequest) {
         self.0.insert(request, None);
     }
@@ -27,12 +29,12 @@ impl ResponseTaps {
         self.0.get(&request).is_some_and(Option::is_some)
     }
 
-    /// Stops watching a request. Returns its output or refusal, if one was sent.
+    /// Stops tapping a request. Returns its output or refusal, if one was sent.
     pub(crate) fn remove(&mut self, request: TappedRequest) -> Option<Result<Vec<u8>, Refusal>> {
         self.0.remove(&request).flatten()
     }
 
-    /// Called for each frame that is sent to a client. Copies the responses to selected requests.
+    /// Called with the bytes that are sent to a client. Copies the responses to tapped requests.
     #[inline]
     pub(super) fn observe(&mut self, connection: ConnectionId, frame: &[u8]) {
         if !self.0.is_empty() {

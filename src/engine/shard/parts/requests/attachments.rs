@@ -1,12 +1,13 @@
 //! Tracks which client sessions are attached to which connections.
 //!
-//! A session outlives its connections. An *attachment* binds it to one connection, so that later frames need to carry
-//! only the number of the attachment, which is valid on that connection.
+//! A session outlives its connections. An *attachment* binds a session to one connection, and has a number that is
+//! valid on that connection. Later frames then identify the session by this number alone.
 //!
-//! When a connection closes, its attachments end, but the sessions stay open. When a session ends, it is removed from
-//! all connections that it is attached to, even if its client has moved to another connection. Otherwise a connection
-//! that outlives many sessions would reach its limit of attachments. A client that uses an ended session must attach it
-//! again, and then learns how it ended.
+//! When a connection closes, its attachments end, but the sessions stay open.
+//!
+//! When a session ends, all its attachments are removed, including those on connections that its client no longer uses
+//! for it. Otherwise a long-lived connection would fill up with the attachments of ended sessions. If the client still
+//! uses the session, it must attach the session again. The answer then says how the session ended.
 
 use crate::limits::{ATTACHMENTS_MAX, SESSIONS_PER_CONNECTION_MAX};
 use crate::shard::parts::links::address::ConnectionId;
@@ -28,14 +29,15 @@ pub(crate) struct Attachment {
 /// Why a session could not be attached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AttachError {
-    /// The connection or the shard has reached its limit of attachments, or the connection has used up its numbers.
+    /// The connection or the shard has reached its limit of attachments, or the connection has no attachment numbers
+    /// left.
     TooMany,
     /// The connection was closed in the meantime.
     Gone,
 }
 
-/// The attachments of one connection, by number. Numbers are never reused, because a frame that was sent before its
-/// session ended must not reach another session.
+/// The attachments of one connection, by number. Numbers are never reused. Otherwise a delayed frame for an ended
+/// session could reach another session.
 #[derive(Debug, Default)]
 struct Table {
     attachments: BTreeMap<u32, Attachment>,
@@ -44,9 +46,9 @@ struct Table {
 
 /// The attachments of all client connections that a shard serves.
 ///
-/// On each connection, a shard assigns numbers that start at its own shard number, and grow in steps of the node's
-/// number of shards. So the number of an attachment identifies the shard that assigned it, even if another shard has
-/// the connection's socket and must forward the frames.
+/// A connection's socket belongs to one shard, but its sessions may be on other shards. The number of an attachment
+/// therefore identifies the shard that assigned it, so that frames can be forwarded there. For example, shard 1 of 4
+/// assigns the numbers 1, 5, 9, and so on.
 #[derive(Debug)]
 pub(crate) struct Attachments {
     connections: BTreeMap<ConnectionId, Table>,
@@ -131,14 +133,14 @@ impl Attachments {
         }
     }
 
-    /// Removes all attachments of a group whose replica on this shard has ended. Its clients must attach their sessions
-    /// again.
+    /// Removes all attachments of a group. Called when this shard stops running the group's replica, or when an
+    /// operator forces the group to recover. The clients must attach their sessions again.
     pub(crate) fn on_replica_ended(&mut self, group: GroupId) {
         self.retain_sessions(group, |_| false);
     }
 
-    /// Removes the attachments of the group's sessions for which `is_open` returns false. Called when the state of the
-    /// group's replica is replaced.
+    /// Keeps only those attachments of `group` whose session passes `is_open`. The attachments of other groups are not
+    /// affected.
     pub(crate) fn retain_sessions(&mut self, group: GroupId, is_open: impl Fn(SessionId) -> bool) {
         let connection = |shard, number| ConnectionId { shard, number };
         let first = (group, SessionId::new(0), connection(ShardId::FIRST, 0));

@@ -9,9 +9,12 @@ use crate::limits::{
 
 /// Counts the commands that a leader accepted and refused recently, and derives the retry delay from the counts.
 ///
-/// The delay doubles while too many of the commands are refused, and halves otherwise. It returns to its minimum after
-/// a quiet time. At least the current delay passes between two changes, because the clients that were given this delay
-/// cannot have retried earlier.
+/// The counts cover one *period*, and the first refusal after the period adjusts the delay:
+///
+/// * If two periods or more have passed, the overload is taken to be over, and the delay returns to its minimum.
+/// * Otherwise the delay doubles if too many commands were refused, and halves if not.
+///
+/// A period is at least as long as the current delay, because the effect of a delay shows only when the clients retry.
 #[derive(Debug)]
 pub(crate) struct RetryBackoff {
     /// The start of the period in which `accepted` and `refused` were counted.

@@ -1,12 +1,11 @@
-//! The bookkeeping for requests of clients and operators: who sent them, which log entry they wait for, which sequence
-//! number a session's next command must have, and how they are answered.
+//! The bookkeeping for the requests of clients and operators. It records who sent each request and which log entry the
+//! request waits for. It also orders the commands of each client session, and encodes the answers.
 //!
 //! Invariants:
 //!
-//! * No file here depends on the type `Group`.
-//! * A sequence number of a session belongs to one command (`sequencing`).
-//! * The number of an attachment, which binds a session to a connection, is not reused on that connection
-//!   (`attachments`).
+//! * No file here depends on `Group`, the type that runs a replica.
+//! * Within a session, each sequence number belongs to one command (`sequencing`).
+//! * An *attachment* binds a session to a connection. Its number is never reused on that connection (`attachments`).
 //! * Requests wait for their entries in index order (`waiters`).
 
 pub(crate) mod attachments;

@@ -1,15 +1,19 @@
-//! Remembers the *origin* of each connection of a client or an operator: its remote address, and its *principal* (the
-//! identity in its certificate). They are needed to check roles, and to log the commands of operators.
+//! Remembers the *origin* of each connection of a client or an operator. An origin consists of the remote address and
+//! the *principal*, which is the identity in the certificate. Origins are needed to check roles, and to log the
+//! commands of operators.
+//!
+//! A principal is *limited* if its roles must be checked. Administrators and the nodes of the cluster are not limited.
 
 use crate::shard::parts::links::address::ConnectionId;
 use crate::shard::parts::links::principal::{Origin, Principal};
 use std::collections::BTreeMap;
 
-/// The origins of the open connections that this shard serves. A connection whose origin was not reported is absent.
+/// The origins of the open connections that this shard serves. A connection is absent unless it was passed to
+/// `on_open`.
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
     all: BTreeMap<ConnectionId, Origin>,
-    /// The number of connections whose principal is *limited*, which means that its roles must be checked.
+    /// The number of connections whose principal is limited.
     limited_count: usize,
 }
 
@@ -38,12 +42,13 @@ impl Origins {
         self.get(connection)?.principal.as_ref()
     }
 
-    /// Returns whether any connection has a principal whose roles must be checked.
+    /// Returns whether any connection has a limited principal.
     #[inline]
     pub(crate) fn has_limited(&self) -> bool {
         self.limited_count > 0
     }
 
+    /// Returns the connections that have a limited principal, each with that principal.
     pub(crate) fn limited(&self) -> impl Iterator<Item = (ConnectionId, &Principal)> {
         let all = self.all.iter();
         all.filter_map(|(connection, origin)| Some((*connection, origin.principal_to_check()?)))

@@ -5,23 +5,24 @@ use crate::shard::parts::links::address::ConnectionId;
 use margay_wire::admin::MapFields;
 use margay_wire::refusal::Refusal;
 
-/// The kind of a request, which determines the form of the answer.
+/// What a request asks for. This determines the form of the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A command, a query, or a request of an operator.
+    /// A request that is answered with output bytes: a command, a query, or an operator's request.
     Output,
     /// A request to open a session.
     Open,
     /// A request to close a session.
     Close,
-    /// A request for the history of a replica, which lists the forced recoveries of its group.
+    /// A request for the history of a replica. The history lists the forced recoveries, in which an operator let the
+    /// replica's group continue without a quorum.
     Identity,
-    /// A request for these fields of the cluster map.
+    /// A request for the given fields of the cluster map, which describes the cluster's nodes and groups.
     Map(MapFields, Freshness),
 }
 
-/// Whether the cluster map is known to be up to date. It is if a quorum of group 0 (the cluster's metadata group) has
-/// confirmed the state of the local replica for this request.
+/// Whether the local copy of the cluster map is known to be up to date. The map is stored in the Raft group for the
+/// cluster's metadata. `Confirmed` means that a quorum of that group has confirmed the local state for this request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Freshness {
     Unconfirmed,
@@ -35,17 +36,18 @@ impl Purpose {
     }
 }
 
-/// A request that expects an answer.
+/// The return address of a request, and the form of answer that it expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Requester {
     /// The connection on which the request arrived.
     pub(crate) connection: ConnectionId,
     /// The request number from the frame header, which the answer repeats.
     pub(crate) request: u64,
-    /// The kind of the request.
+    /// What the request asks for.
     pub(crate) purpose: Purpose,
 }
 
+/// The refusal that tells a client to retry after a short delay.
 pub(crate) const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };

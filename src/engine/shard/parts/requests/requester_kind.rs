@@ -1,14 +1,14 @@
-//! Decides which kinds of frames a client or an operator may send, and decodes them. The kind of each frame is checked
-//! before its body is read.
+//! Decides which kinds of frames a client or an operator may send, and decodes those frames. The kind of each frame is
+//! checked before its body is read.
 //!
-//! | frames | client | operator |
+//! | subject of the frame | from a client | from an operator |
 //! | --- | --- | --- |
-//! | sessions and queries | yes, except for group 0 (the cluster's metadata group) | no |
+//! | sessions and queries | yes, but not for the cluster's metadata group | no |
 //! | the cluster map, and information about the node | yes | yes |
 //! | forming, changing and inspecting the cluster | no | yes |
 //!
-//! `turn::input::peers` handles the frames that only other nodes send. The number of waiting requests is limited where
-//! those requests are kept: see `admission` and `reads` in `replica::group`.
+//! Frames that only other nodes send are handled in `turn::input::peers`. Limits on the number of waiting requests are
+//! in `replica::group::admission` and `replica::group::reads`.
 
 use crate::shard::parts::links::address::ConnectionId;
 use margay_wire::admin::OperatorRequest;
@@ -38,9 +38,10 @@ impl RequesterKind {
 
 /// The decoded frame of a client or an operator.
 pub(crate) enum DecodedRequest<'a> {
-    /// A request about sessions and groups.
+    /// A request that only a client may send.
     Client(ClientRequest<'a>),
-    /// A request about the cluster. It is boxed so that its size does not slow down the handling of client commands.
+    /// A request that an operator may send. Clients may send some of these too. It is boxed to keep the enum small for
+    /// client commands.
     Operator(Box<OperatorRequest>),
     /// A frame whose body cannot be decoded.
     Malformed,

@@ -1,4 +1,4 @@
-//! Encodes the answers to clients. Each answer is encoded once, directly into a frame, in a buffer that is reused.
+//! Encodes the answers to clients. Each answer is written directly as a frame into a buffer that is reused.
 
 use crate::shard::parts::links::address::ConnectionId;
 use crate::shard::parts::links::outbox::Outbox;
@@ -23,7 +23,8 @@ impl Responses {
         std::mem::take(&mut self.output)
     }
 
-    /// Takes back the buffer from `take_output` for reuse, unless an oversized output has enlarged it.
+    /// Takes back the buffer from `take_output` for reuse. Drops the buffer instead if it holds more than
+    /// `OUTPUT_BYTES_MAX`.
     pub(crate) fn recycle_output(&mut self, mut output: Vec<u8>) {
         if output.len() <= OUTPUT_BYTES_MAX {
             output.clear();

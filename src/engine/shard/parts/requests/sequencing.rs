@@ -1,21 +1,18 @@
 //! Tracks on the leader which sequence number the next command of each client session must have.
 //!
 //! Clients number the commands of a session, so that each command is applied once and in order. The state machine
-//! stores the last applied number of each session, but that is not enough for a new leader. The old leader may have
-//! appended commands that are not applied here yet. If the new leader ignored them, it would append a second command
-//! with the same number. So the next number is one more than the greatest number in the applied state *and* in the
-//! unapplied tail of the log:
+//! stores the last applied number of each session, but that is not enough for a new leader. Its log may end with an
+//! *unapplied tail*: entries of earlier leaders that it has not applied yet. If it ignored them, it would append a
+//! second command with the same number.
 //!
-//! ```text
-//!   applied entries     | unapplied tail when this replica became leader | entries of this leader
-//!   last number is 5    | has the numbers 6 and 7                        | next number is 8
-//! ```
+//! The leader therefore looks at both. For example, if a session's last applied number is 5, and the tail has its
+//! commands 6 and 7, then the next number is 8.
 //!
-//! Only a leader tracks the numbers, starting when it is elected. If the unapplied tail is no longer in memory then,
-//! the leader first applies all of it, and answers `NotReady` meanwhile.
+//! Tracking starts when a replica is elected. If its unapplied tail is no longer in memory, the new leader first
+//! applies the whole tail, and answers `NotReady` meanwhile.
 //!
-//! The leader also tracks a bound on the size of the outputs of unapplied commands. Sessions cache their outputs for
-//! retries, so the leader reserves space in those caches before it appends a command.
+//! The leader also tracks an upper bound for the output sizes of the commands *in flight* (appended, but not applied).
+//! Sessions cache their outputs for retries, and the leader reserves space in those caches before it appends a command.
 
 use margay_types::{Index, SequenceNumber, SessionId};
 use std::cmp::Ordering;
@@ -26,8 +23,8 @@ use std::collections::BTreeMap;
 pub(crate) enum SequencePosition {
     /// The command has the expected number, and can be appended.
     Next,
-    /// A command with this number was already appended, so this is usually a retry. It is answered from the earlier
-    /// command, or waits for that command if it is still in flight.
+    /// A command with this number was already appended, so this one is usually a retry. The retry gets the output of
+    /// the original, and waits for it if the original is still in flight.
     Earlier,
     /// Earlier commands are missing. The client must resend its commands in order, starting with `next`.
     Gap {
@@ -36,11 +33,11 @@ pub(crate) enum SequencePosition {
     },
 }
 
-/// An upper bound for the output size of any command in flight, kept without a list of the commands.
+/// An upper bound for the output size of any single command in flight, kept without a list of the commands.
 ///
-/// The commands are grouped into two generations, and only the maximum of each is stored. When all commands of the
-/// older generation are applied, the newer generation becomes the older one, and an empty one begins. So a large output
-/// stops counting soon after its command is applied, and the bound is never too low.
+/// The commands are grouped into two generations, and only the largest output size of each generation is stored. Once
+/// the older generation is fully applied, it is dropped. The newer generation takes its place, and an empty one begins.
+/// A large output thus stops counting soon after its command is applied, but never before.
 #[derive(Clone, Copy, Debug, Default)]
 struct OutputBound {
     older_bytes: u64,
@@ -50,12 +47,13 @@ struct OutputBound {
 }
 
 impl OutputBound {
+    /// Adds a command to the newer generation.
     fn count(&mut self, output_bytes_max: u64) {
         self.newer_bytes = self.newer_bytes.max(output_bytes_max);
     }
 
-    /// Returns the bound in bytes. `applied` is the number of the last applied command, and `next` is the number of the
-    /// next command to be counted.
+    /// Returns the bound in bytes, after dropping the older generation if it is fully applied. `applied` is the number
+    /// of the last applied command, and `next` is the number of the next command to be added.
     fn bytes(&mut self, applied: u64, next: u64) -> u64 {
         if self.newer_from <= applied + 1 {
             *self = Self {
@@ -84,16 +82,17 @@ impl SessionCounter {
     }
 }
 
-/// The next sequence numbers of the sessions that have sent commands since this replica became leader, or that had
-/// commands in its unapplied tail.
+/// A leader's counters for its sessions. A session is tracked once it has sent a command to this leader, or if it had
+/// commands in the unapplied tail.
 #[derive(Debug)]
 pub(crate) struct Sequencing {
-    /// The most recently used session. Each command causes several lookups, and with few sessions this cache saves the
-    /// search in `sessions`.
+    /// The counter of the most recently used session. Each command causes several lookups, and this cache saves
+    /// repeated searches in `sessions`.
     cached: Option<(SessionId, SessionCounter)>,
-    /// All other sessions. The map may also have an outdated copy of the session in `cached`.
+    /// The counters of all other tracked sessions. The map may also have an outdated copy of the counter in `cached`.
     sessions: BTreeMap<SessionId, SessionCounter>,
-    /// The bound on the outputs of all sessions together. It numbers commands by their log index.
+    /// The bound for the output of any command in flight, across all sessions. For this bound, the number of a command
+    /// is its log index.
     largest: OutputBound,
     /// The index that must be applied before the sequence numbers are known.
     ready_at: Index,
@@ -127,12 +126,12 @@ impl Sequencing {
 
     /// Compares the number of a command with the next number of its session.
     ///
-    /// `applied_last` returns the session's last applied number. If it returns `None`, the session does not exist, and
-    /// this function returns `None` too. It is called in two cases:
+    /// The callback `applied_last` returns the session's last applied number, or `None` if the session does not exist.
+    /// In that case this function returns `None` too. The callback is used only in two cases:
     ///
     /// * The session is not tracked yet.
-    /// * `sequence` is higher than expected. The counter may then be too low, because `forget` also forgets commands
-    ///   that are still in flight.
+    /// * `sequence` is higher than expected. The counter may be too low: commands that were in flight when `forget` was
+    ///   called may have been applied since.
     pub(crate) fn position(
         &mut self,
         session: SessionId,
@@ -160,11 +159,11 @@ impl Sequencing {
         counter.map_or(applied.next(), |counter| counter.next.max(applied.next()))
     }
 
-    /// Counts a command that was just appended, or is in the unapplied tail.
+    /// Records a command that was just appended, or is in the unapplied tail.
     ///
-    /// `output_bytes_max` is the most space that the command's output can take in the session's cache. For commands of
-    /// earlier leaders this size is unknown, and 0 is passed. The limits of the cache are then enforced when those
-    /// commands are applied.
+    /// `output_bytes_max` is the most space that the command's output can take in the session's cache. For a command of
+    /// an earlier leader, the size is unknown, and the caller passes 0. No space is reserved for such a command, so the
+    /// limits of the cache are enforced when it is applied.
     pub(crate) fn count(
         &mut self,
         session: SessionId,
@@ -199,9 +198,11 @@ impl Sequencing {
 
     /// Discards the counter of a session, so that its next number is taken from the applied state again.
     ///
-    /// This is needed when the session has ended. It is also needed when a command was refused while it was applied,
-    /// because the applied number then stays behind the counter. As a result, a command may be appended twice. It is
-    /// still applied only once, because both entries have the same sequence number.
+    /// This is needed when the session has ended. It is also needed when the state machine refuses an appended command,
+    /// because a refusal does not advance the applied number.
+    ///
+    /// Commands that are still in flight are forgotten too, so a retry of one may be appended a second time. That
+    /// command is still applied only once, because both entries have the same sequence number.
     pub(crate) fn forget(&mut self, session: SessionId) {
         self.cached.take_if(|(known, _)| *known == session);
         self.sessions.remove(&session);

@@ -1,16 +1,11 @@
-//! Keeps the requests that wait on a leader until their log entries are applied.
+//! Keeps the requests that wait on a leader until their log entries are applied. There are two kinds:
 //!
-//! A request whose entry this leader appended waits in a queue in index order, because entries are applied in that
-//! order. A retry of a command that is still in flight gets no entry of its own. It is *attached* to the command by
-//! session and sequence number, and gets the same output. When the replica stops leading, all waiting requests are
-//! taken out and answered, so that none waits forever.
+//! * A request for which this leader appended an entry. These requests wait in a queue in index order, which is the
+//!   order in which entries are applied.
+//! * A retry of a command that is appended but not yet applied. A retry gets no entry of its own. It is *attached* to
+//!   the command by session and sequence number, and gets the same output.
 //!
-//! In this example, `a#7` is the command with sequence number 7 of session `a`:
-//!
-//! ```text
-//!   appended   [ 41: a#7 ] [ 42: b#3 ] [ 44: a#8 ]      the first is answered when index 41 is applied
-//!   attached   { a#8: retry on another connection }     answered together with a#8
-//! ```
+//! When the replica stops leading, all waiting requests are removed and answered, so that none waits forever.
 
 use crate::shard::parts::requests::requester::Requester;
 use margay_machine::CommandDigest;
@@ -35,7 +30,7 @@ struct AppendedRequest {
 pub(crate) struct Waiters {
     appended: VecDeque<AppendedRequest>,
     appended_bytes: usize,
-    /// The attached retries of each command, each with the digest of the command that the retry carried.
+    /// The attached retries of each command. Each retry is stored with the digest of the command bytes that it carried.
     retries: BTreeMap<CommandId, Vec<(Requester, CommandDigest)>>,
     retry_count: usize,
 }
@@ -102,8 +97,8 @@ impl Waiters {
         self.retry_count += 1;
     }
 
-    /// Removes and returns the request that waits for the entry at `index`. Any requests for earlier entries got no
-    /// output. They are removed too, and the callback `passed` is called with each.
+    /// Removes and returns the request that waits for the entry at `index`, if there is one. Requests that still wait
+    /// for earlier entries have got no output. They are removed too, and each is handed to the callback `passed`.
     pub(crate) fn take_appended(
         &mut self,
         index: Index,
@@ -112,8 +107,8 @@ impl Waiters {
         while let Some(first) = self.appended.pop_front_if(|first| first.index <= index) {
             self.appended_bytes -= first.payload_bytes;
             if self.appended.is_empty() {
-                // `clear` moves the start of the ring buffer back to its first slot. The next request then reuses
-                // memory that is still in the processor's caches.
+                // The queue is already empty, but `clear` also moves the start of the ring buffer back to its first
+                // slot. The next request then reuses memory that is still in the processor's caches.
                 self.appended.clear();
             }
             if first.index == index {

@@ -2,25 +2,25 @@
 //!
 //! In a forced recovery, an operator lets a group continue without its quorum, which can lose committed entries. A
 //! group's history is the list of its forced recoveries. Replicas with different histories may have conflicting logs,
-//! so they must not exchange Raft messages. A history wins over its prefixes:
+//! so they must not exchange Raft messages. A history that extends another one is its *descendant*, and wins over it:
 //!
 //! ```text
-//!   the peer's history is   consequence
-//!   the same                Raft messages are exchanged
-//!   a prefix                no messages; the peer learns of the newer history
-//!   a descendant            this replica stands aside (stops voting), and a new replica replaces it. If it has
-//!                           entries that the descendant lacks, it stays until an operator drops it
-//!   a fork                  no messages; `margay health` names both histories
+//!   the peer's history is      consequence
+//!   the same                   Raft messages are exchanged
+//!   a prefix of the local one  no messages; the peer learns of the newer history
+//!   a descendant               this replica stands aside (stops voting), and a new replica replaces it. If it
+//!                              has entries that the descendant lacks, it stays until an operator drops it
+//!   none of these (a fork)     no messages; `margay health` names both histories
 //! ```
 //!
-//! The list of recoveries is part of the Raft configuration, so a new replica gets it only with the log. Therefore each
-//! history also has a number, which a replica knows from the start.
+//! The list of recoveries is part of the Raft configuration, so a new replica gets it only with the log. To bridge that
+//! time, each history is also identified by a number, which a replica gets when it is created.
 //!
-//! A leader adds a replica by sending an *invitation* to a node. This file also decides whether the invited replica may
-//! replace the one that the node has.
+//! A leader adds a replica by sending an *invitation* to a node. If that node already has a replica of the group, this
+//! file decides whether the invited replica may replace it.
 //!
-//! Older cluster versions record only how many recoveries a group has had. There, a node that was recovered
-//! independently of the local replica is called a *rival*.
+//! Older cluster versions record no history, only a count of the group's recoveries. Under those versions, a *rival* is
+//! a node on which the group was recovered independently of the local replica.
 
 use super::survivors::survivor_of_damaged;
 use super::take_over::stand_aside;
@@ -42,7 +42,8 @@ pub(crate) struct OtherHistories {
     conflicts: BTreeMap<GroupId, HistoryConflict>,
     /// For each group with a rival: the rival node, and the time at which this record expires.
     rivals: BTreeMap<GroupId, (NodeId, u64)>,
-    /// The groups that have removed the local replica, although its log contradicts theirs. The replica is kept.
+    /// The groups that have removed the local replica while its log contradicted the group's log. Such a replica stays
+    /// on disk, because it may have entries that the group lacks.
     removed: BTreeSet<GroupId>,
 }
 
@@ -66,8 +67,8 @@ struct HistoryConflict {
 enum ConflictOutcome {
     /// The other history is a descendant, and has kept all entries of the local replica. The replica may be replaced.
     Replaceable,
-    /// The other history is a descendant that lacks entries of the local replica. It kept the log up to this index, and
-    /// either the local log goes further, or the logs differ before that index.
+    /// The other history is a descendant that lacks entries of the local replica. Its recovery kept the log up to this
+    /// index. The local log is either longer than that, or has different entries.
     SetAside(Index),
     /// Neither history is a prefix of the other.
     Fork,
@@ -86,8 +87,8 @@ impl OtherHistories {
         self.removed.remove(&group);
     }
 
-    /// Compares the history that `node` reports for a group with that of the local replica, and records a conflict. If
-    /// the reported history is a descendant, the local replica stands aside.
+    /// Compares the history that `node` reports for a group with that of the local replica, and records any conflict.
+    /// If the reported history is a descendant, the local replica stands aside. `remote` is the node's report.
     pub(crate) fn compare<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
@@ -100,7 +101,7 @@ impl OtherHistories {
             return;
         };
         if own.number == remote.number {
-            // The histories are equal. If that node had a fork before, an operator has dropped it.
+            // The histories are equal. So if that node reported a fork earlier, the fork no longer exists.
             let conflicts = &mut self.conflicts;
             conflicts.retain(|group, it| {
                 (*group, it.node, it.outcome) != (id, node, ConflictOutcome::Fork)
@@ -113,13 +114,13 @@ impl OtherHistories {
         if outcome != ConflictOutcome::Fork {
             stand_aside(replicas, id, ReplicaNumber::default());
         } else if let Some(group) = replicas.groups.get_mut(&id) {
-            // Make the leader report its members to the cluster's metadata group from here on, in case an operator
-            // keeps this side of the fork.
+            // An operator may choose this side of the fork. In preparation, make the leader report the group's members
+            // to the cluster's metadata group.
             group.on_members_changed(replicas.context);
         }
         let known = self.conflict_of(replicas.groups, id);
-        // A fork does not overwrite a known conflict, because a descendant may replace the replica regardless of any
-        // forks. A descendant does not overwrite a known history that is at least as new.
+        // A known conflict is overwritten only by a descendant that is newer than the known history. A fork never
+        // overwrites one, because a descendant may replace the replica regardless of any forks.
         if known.is_some_and(|known| {
             outcome == ConflictOutcome::Fork || known.history >= remote.history
         }) {
@@ -137,6 +138,7 @@ impl OtherHistories {
         self.conflicts.insert(id, conflict);
     }
 
+    /// Returns the recorded conflict of a group, unless the local history has changed since it was recorded.
     fn conflict_of(&self, groups: &Groups, id: GroupId) -> Option<&HistoryConflict> {
         let conflict = self.conflicts.get(&id)?;
         let own = groups.get(&id).map(|group| group.history_number());
@@ -171,8 +173,9 @@ impl OtherHistories {
     }
 
     /// Decides from the histories whether the replica `invited` may replace the local replica. `inviter` is the node
-    /// whose leader has sent the invitation. The invitation may also reveal a rival, or that the group has removed the
-    /// local replica. Either is recorded.
+    /// whose leader has sent the invitation.
+    ///
+    /// If the invitation reveals a rival, or that the group has removed the local replica, records that fact.
     pub(crate) fn check_invitation<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -208,12 +211,13 @@ impl OtherHistories {
         }
     }
 
-    /// Checks an invitation under an older cluster version, and records `node` if it is a rival. `count` is the number
+    /// Returns whether an invitation from `node` must be refused under an older cluster version. `count` is the number
     /// of recoveries that the group has had on that node.
     ///
-    /// Returns whether the invitation must be refused. That is the case if the node is a rival, because neither side
-    /// may then delete the other's replica. It is also the case if the node has had fewer recoveries than the local
-    /// replica.
+    /// An invitation is refused in two cases:
+    ///
+    /// * The node is a rival, and is then recorded as one. Neither side may delete the other's replica.
+    /// * The node has had fewer recoveries than the local replica.
     fn check_rival<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -300,7 +304,8 @@ struct LocalHistory {
 
 impl LocalHistory {
     /// Classifies a peer's history, whose number differs from the local one. Returns `None` if it is a prefix of the
-    /// local history, or if one side does not have its full list of recoveries yet.
+    /// local history. Also returns `None` if the relation is unknown, because one side lacks its full list of
+    /// recoveries.
     fn classify(&self, remote: &HistoryWord) -> Option<ConflictOutcome> {
         let Some(since) = remote.history.recoveries_since(self.number) else {
             let is_prefix = self.history.recoveries_since(remote.number).is_some();
@@ -313,8 +318,8 @@ impl LocalHistory {
             index: it.kept,
         };
         let kept = since.iter().map(end_of).min_by_key(|it| it.index)?;
-        // Uncommitted entries count too. The nodes that were lost may have committed them without this replica learning
-        // of it.
+        // Compare the whole local log, including uncommitted entries. The nodes that were lost may have committed those
+        // entries without this replica learning of it.
         let winner = Lineage::decode(&remote.lineage).unwrap_or_default();
         let is_lacking = self.last.index > kept.index
             || self.last.term > kept.term
@@ -341,8 +346,8 @@ fn local_history<S: Environment>(
         });
     }
     let damaged = survivor_of_damaged(context, repairs, id)?;
-    // Use the last entry in the log, even if it follows a gap or the replica lacks its state, because such entries can
-    // still be read.
+    // Use the last entry in the damaged log, even if it follows a gap or the replica has lost its snapshot. Such an
+    // entry can still be read.
     let Position { term, index } = repairs.find(id)?.logged.last;
     Some(LocalHistory {
         number: damaged.history.number(),
@@ -352,11 +357,11 @@ fn local_history<S: Environment>(
     })
 }
 
-/// Returns whether the local replica is split (its log contradicts the group's), and the group has continued without
-/// it.
+/// Returns whether the local replica is *split*, and the group has continued without it. A split replica has a log that
+/// contradicts the group's log.
 ///
-/// In that case no operator has agreed to give up the replica's entries. A split replica that an operator is replacing
-/// is different: it still has a leader.
+/// No operator has agreed to give up the entries of such a replica. The result is `false` for a split replica that an
+/// operator is replacing, because that replica still has a leader.
 fn is_split_and_abandoned<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -383,7 +388,7 @@ pub(crate) enum Succession {
     /// are delivered by that number, so the existing replica must be deleted first. The leader then repeats its
     /// invitation.
     SameReplicaNumber,
-    /// The inviting node must first be asked for its history. It then repeats its invitation.
+    /// The history of the inviting node is not known yet, and must be requested. That node then repeats its invitation.
     Unknown,
     /// The new replica must not replace the existing one.
     Barred,

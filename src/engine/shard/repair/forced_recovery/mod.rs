@@ -1,22 +1,24 @@
 //! Forced recovery: an operator lets a group that has lost its quorum continue with a single replica.
 //!
-//! This breaks Raft's rule that a quorum decides, and can lose committed entries. So each recovery is added to the
-//! group's *history*, by which the replicas that were left behind recognise that they are outdated.
+//! This breaks Raft's rule that a quorum decides, and can lose committed entries. So each group has a *history*: the
+//! list of its forced recoveries. A replica that missed a recovery compares histories, and thus learns that it is
+//! outdated.
 //!
 //! | module | job |
 //! | --- | --- |
-//! | `survivors` | reports the remains of a replica, so that the operator can choose the one to keep |
-//! | `take_over` | makes the other replicas stop voting, and the chosen replica the only voter |
+//! | `survivors` | describes each surviving replica, so that the operator can choose the one to keep |
+//! | `take_over` | makes the other replicas stop voting, and makes the chosen replica the only voter |
 //! | `histories` | afterwards, decides whether a replica of another history is replaced or retained |
 //!
-//! The state is in [`TakeOvers`] and [`OtherHistories`]. `control::recovery` has the parts that concern the whole node.
+//! A shard keeps its recovery state in [`TakeOvers`] and [`OtherHistories`]. `control::recovery` has the parts that
+//! concern the whole node.
 //!
 //! Invariants:
 //!
-//! * Replicas exchange Raft messages only within one history.
+//! * Two replicas exchange Raft messages only if they have the same history.
 //! * A replica with entries that the new history lacks is retained until an operator drops it.
-//! * The code here creates and deletes no replicas. It returns a value that tells the shard to do so: [`StepOutcome`]
-//!   or [`Succession`].
+//! * The code here neither creates nor deletes replicas. It leaves that to the shard, by returning a [`StepOutcome`] or
+//!   a [`Succession`].
 
 pub(crate) mod histories;
 pub(crate) mod survivors;

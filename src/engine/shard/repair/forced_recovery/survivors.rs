@@ -1,9 +1,13 @@
 //! Describes this node's replica of a group for a forced recovery.
 //!
 //! When a group has lost its quorum, an operator lets it continue with the log of one replica. To choose that replica,
-//! the operator's command collects a `Survivor` from each reachable node.
+//! the operator's command collects a description, a `Survivor`, from each reachable node.
 //!
-//! `Survivor::is_aside` marks a replica that takes no part in its group, and that the operator may delete.
+//! Three flags of a `Survivor` need explanation:
+//!
+//! * `is_aside`: the operator may delete the replica.
+//! * `is_filled`: the replica has the log up to the entry that made it a member.
+//! * `is_unknown`: the replica is quarantined, because the cluster's metadata group does not know its group.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
@@ -63,8 +67,8 @@ pub(crate) fn survivor_of_damaged<S: Environment>(
     survivor.stamp = damaged.origin.map(|(_, stamp)| stamp);
     let number = History::number_of(damaged.logged.recovery_number);
     survivor.history = full_history(&members.history, number, survivor.remains.last);
-    // The replica's data is lost, and nothing is known about its log. It can neither continue the group nor be repaired
-    // by other members.
+    // If data is lost and nothing is known about the log, the replica can neither continue the group nor be repaired by
+    // other members. So the operator may delete it.
     survivor.is_aside = damaged.is_lost && damage.is_none() && !repairs.is_reading(group);
     Some(survivor)
 }
@@ -114,8 +118,8 @@ fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
     survivor.is_filled = configuration.is_member(replica.number());
     survivor.is_taking_over = replica.is_taking_over();
     survivor.is_unknown = group.is_set_aside();
-    // A new replica without a leader will not receive the rest of the log, and cannot continue the group. The operator
-    // must be able to delete it, because it could block the creation of another replica of the group on this node.
+    // A new replica without a leader will not receive the rest of the log, and cannot continue the group. Let the
+    // operator delete it. Otherwise it could block the creation of another replica of the group on this node.
     let is_new = !group.belongs_to(group.history()) || !survivor.is_filled;
     let is_orphan = is_new && replica.leader().is_none();
     survivor.is_aside = group.is_set_aside() || is_orphan;

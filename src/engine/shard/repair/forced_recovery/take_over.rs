@@ -3,14 +3,14 @@
 //! The operator's command chooses one replica. It first tells the other replicas to *stand aside*, which means that
 //! they never vote again. It then tells the chosen replica to *take over*: that replica becomes the only voter, and
 //! adds new replicas on the other nodes. The command repeats each request as long as the answer is `NotReady`. A
-//! damaged replica can be chosen too, and its log then ends before the first gap.
+//! damaged replica can be chosen too. Its log is then cut off at the first gap.
 //!
-//! Each run of the command has a unique number, its *ballot*, which is added to the group's *history* (the list of its
-//! recoveries). Older versions of the command send no ballot, so the replica draws a random one. If two such runs
-//! overlap, the group can end up with two histories, and neither is erased.
+//! Each run of the command has a unique number, its *ballot*. A take-over adds the ballot to the group's *history* (the
+//! list of its recoveries). Older versions of the command send no ballot, so the replica draws a random one. If two
+//! runs without a ballot overlap, the group can end up with two histories, and neither is erased.
 //!
 //! A state machine can keep log entries as part of its state. If all members have lost such a *kept entry*, a recovery
-//! lets the group continue without it.
+//! can *give up* that entry: the group continues without it.
 
 use super::survivors::survivor_of;
 use crate::limits::NOT_READY_RETRY_MS;
@@ -41,7 +41,8 @@ pub(crate) struct TakeOvers {
     taking_over: BTreeMap<GroupId, TakeOver>,
     /// The last take-over that each replica has accepted, so that a repeated request is recognised.
     accepted: BTreeMap<GroupId, TakeOver>,
-    /// The groups whose replicas were deleted at an operator's request, until the operator has been answered.
+    /// The groups whose replicas were deleted at an operator's request. A group stays here until the operator's next
+    /// request for it.
     dropped: BTreeSet<GroupId>,
     /// The replicas that were told to stand aside, each with the log batch that must be durable before the answer.
     standing_aside: BTreeMap<GroupId, Sequence>,
@@ -61,15 +62,15 @@ pub(crate) struct TakeOver {
     ballot: Option<Ballot>,
     /// The last entry of the replica, as it was reported to the operator.
     last: LogEnd,
-    /// New replicas get numbers greater than this one.
+    /// The greatest replica number in use, according to the operator's command. New replicas get greater numbers.
     greatest: ReplicaNumber,
-    /// The first of the lost kept entries, if the recovery gives such entries up.
+    /// The first kept entry that all members have lost, if the recovery gives up such entries.
     lost: Option<Index>,
 }
 
 impl TakeOvers {
-    /// Forgets the take-over of a replica. Called when the replica is deleted or replaced, and when the read of a
-    /// repaired replica ends.
+    /// Forgets the take-over of a replica. Called when the replica is deleted or replaced, and when a repaired replica
+    /// has been read from disk or could not be read.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.taking_over.remove(&group);
         self.accepted.remove(&group);
@@ -80,8 +81,8 @@ impl TakeOvers {
         self.dropped.insert(group);
     }
 
-    /// Records that a replica has stood aside as of `batch`, unless an earlier batch is recorded already. Returns
-    /// whether the recorded batch is durable.
+    /// Returns whether a replica's decision to stand aside is durable. The first call remembers `batch`, the newest log
+    /// batch at that time. Each call compares the remembered batch with `durable`, the newest durable batch.
     fn on_standing_aside(&mut self, group: GroupId, batch: Sequence, durable: Sequence) -> bool {
         let is_durable = *self.standing_aside.entry(group).or_insert(batch) <= durable;
         if is_durable {
@@ -95,10 +96,10 @@ impl TakeOvers {
         self.taking_over.get(&group).copied()
     }
 
-    /// Handles one step of a recovery that has a ballot: describes the replica, makes it stand aside or take over, or
-    /// has it dropped.
+    /// Handles one step of a recovery that has a ballot. Depending on the request, the replica is described, stands
+    /// aside, takes over, or is dropped.
     ///
-    /// `greater` is set if this node has promised to obey another run, which has that greater ballot. The replica then
+    /// If this node has promised to obey a run with a greater ballot, `greater` is that ballot. The replica then
     /// neither stands aside nor takes over.
     ///
     /// # Errors
@@ -198,7 +199,7 @@ impl TakeOvers {
             .lost;
         let group = replicas.groups.get_mut(&id)?;
         let replica = &group.replica;
-        // The new leader appends the first entry of its term, and then the configuration.
+        // The new leader appends two entries after `last`: the first entry of its term, and then the configuration.
         let configuration = last.index.next().next();
         let is_led = replica.leader().is_some() && !replica.is_leader();
         Some(if replica.is_taking_over() {
@@ -214,6 +215,8 @@ impl TakeOvers {
         })
     }
 
+    /// Carries out `step` if the replica's state allows it, and otherwise answers with the obstacle. `lost` is the
+    /// first kept entry to give up, if any. The answer `Led` means that the group has a leader.
     fn take_recover_step<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
@@ -227,8 +230,8 @@ impl TakeOvers {
         let is_alone = remains.voters == [(remains.replica.unwrap_or_default(), remains.node)]
             && remains.outgoing.is_empty();
         let to_give_up = lost.zip(replicas.groups.get(&id));
-        // A recovery that gives up kept entries may proceed although the group has a leader. But the replica that takes
-        // over must not be following another leader.
+        // A leader normally rules out a recovery, but not one that gives up kept entries. Even then, a replica that
+        // follows another leader may only stand aside, and must not take over.
         let may_ignore_leader = to_give_up.is_some_and(|(_, group)| {
             group.replica.is_leader() || matches!(step, RecoverStep::StandAside { .. })
         });
@@ -300,9 +303,12 @@ impl TakeOvers {
 
     /// Makes the replica the only voter of its group, with a new learner on each other node that had a member.
     ///
-    /// The group's sessions are detached from their connections, so their clients must attach them again. That is
-    /// needed because the lost replicas may have had commands of those sessions that were already answered. Returns
-    /// `NotReady` when the take-over has begun, so that the operator repeats the request until it is done.
+    /// Also detaches the group's client sessions from their connections, so that the clients must attach again. The
+    /// recovery may have lost commands for which those clients already have an answer.
+    ///
+    /// # Errors
+    /// Returns `NotReady` if the take-over cannot begin yet, and also once it has begun. The operator then repeats the
+    /// request until the take-over is done.
     pub(crate) fn take_over<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -311,12 +317,13 @@ impl TakeOvers {
         request: TakeOver,
     ) -> Result<RecoveryAnswer, Refusal> {
         let group = groups.get_mut(&id).ok_or(NOT_READY)?;
-        // A new replica may lack any part of the log until it has the configuration that names it.
+        // A new replica must not take over before it has the configuration that names it, because until then it may
+        // lack any part of the log.
         let (configuration, own) = (group.replica.configuration(), group.replica.number());
         let is_named =
             configuration.is_voter(own) || request.ballot.is_some() && configuration.is_member(own);
-        // A replica of a group that is being restored from a backup cannot campaign before it has its state, so its
-        // take-over would never finish.
+        // While a group is being restored from a backup, a replica cannot campaign until it has its first snapshot.
+        // Without that snapshot, its take-over would never finish.
         if !is_named || group.replica.lacks_first_snapshot() {
             return Ok(RecoveryAnswer::Step(ReplicaRecovered::NoVote));
         }
@@ -352,6 +359,8 @@ impl TakeOvers {
         Err(NOT_READY)
     }
 
+    /// Accepts the losses in a damaged replica's log, and starts to read the replica from disk. The take-over is
+    /// carried out after that read.
     fn take_over_damaged<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -408,11 +417,14 @@ fn may_back_lease<S: Environment>(groups: &Groups, context: &ShardContext<S>, id
     }
 }
 
-/// Ensures that a replica never votes again, even if it is damaged and other members repair it later. Returns `false`
-/// if that cannot be written to the log now.
+/// Ensures that a replica never votes again, even if it is damaged and other members repair it later. `kept` is the
+/// replica with which the group continues. Returns `false` if the change cannot be written to the log now.
 ///
-/// Writes nothing, and returns `true`, for a replica that is split or quarantined (`Group::is_set_aside`), or whose
-/// damage has no known details.
+/// Writes nothing, and returns `true`, in these cases:
+///
+/// * The replica is already excluded from all quorums (`Standing::Split`).
+/// * The replica is quarantined (`Group::is_set_aside`).
+/// * The replica is damaged, and the details of the damage are unknown.
 pub(crate) fn stand_aside<S: Environment>(
     replicas: &mut Replicas<'_, S>,
     id: GroupId,

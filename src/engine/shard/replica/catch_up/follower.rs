@@ -1,9 +1,9 @@
 //! Tracks the catch-up of one follower: which entries the leader has sent to it, and which come next.
 //!
-//! The Raft core may request many entries at once, but a follower that is far behind gets them in small *pieces*, so
-//! that the transfer does not delay other work. The core knows nothing of pieces, and keeps making requests as
-//! acknowledgements arrive. `CatchUp` merges these requests into one range, so that entries leave in order, and are
-//! sent again only if they seem to be lost.
+//! The Raft core (the protocol logic, without I/O) issues *requests* to send a range of entries to a follower. A
+//! follower that is far behind gets that range in small *pieces*, so that the transfer does not delay other work. The
+//! core knows nothing of pieces, and keeps making requests as acknowledgements arrive. `CatchUp` merges these requests
+//! into one range, so that entries leave in order, and are sent again only if they seem to be lost.
 
 use crate::limits::CATCH_UP_PIECES_MAX;
 use crate::shard::replica::catch_up::pacer::{LogGrowth, SendPermit};
@@ -17,13 +17,13 @@ pub(super) struct CatchUp {
     pub(super) to: ReplicaNumber,
     /// The entries that are still to be sent: those after `remaining.previous`, up to `remaining.last`.
     pub(super) remaining: AppendEntries,
-    /// The index of the entry that precedes the newest request of the Raft core.
+    /// The index after which the Raft core's newest request begins.
     requested: Index,
-    /// The last entry that the Raft core counts as in flight. It counts the entries of a request only if it knows their
-    /// sizes, and then requests no more until they are acknowledged.
+    /// The last entry that the Raft core counts as in flight. The core does not request such entries again while it
+    /// waits for their acknowledgement.
     in_flight_last: Index,
-    /// The pieces that were sent ahead of the Raft core, beyond both `requested` and `in_flight_last`. Holds the index
-    /// of the last entry of each. Their number is limited by `CATCH_UP_PIECES_MAX`.
+    /// The last index of each piece that was sent beyond both `requested` and `in_flight_last`. The Raft core does not
+    /// know that these pieces are in flight, so the catch-up itself limits them to `CATCH_UP_PIECES_MAX`.
     sent_ahead: VecDeque<Index>,
     /// Whether the catch-up is waiting for a disk read, for its turn to read, or for the rate limiter (`pacer`).
     pub(super) is_waiting: bool,
@@ -76,8 +76,8 @@ impl CatchUp {
         }
         let mut previous = self.remaining.previous;
         let last = self.remaining.last;
-        // A request with `may_shorten` is the only request in flight, and begins after all acknowledged entries. So the
-        // entries before it need not be sent.
+        // The Raft core sets `may_shorten` only if it has no other request in flight. The follower has then
+        // acknowledged all entries before this request, so skip them.
         if append.may_shorten && previous.index < begin {
             previous = append.previous;
         }
@@ -88,8 +88,8 @@ impl CatchUp {
         };
     }
 
-    /// Returns the remaining range, from whose start the next piece is taken. Returns `None` if nothing remains, if the
-    /// catch-up is waiting, or if too many pieces are in flight.
+    /// Returns the whole remaining range if a piece may be sent. The caller takes the piece from the start of that
+    /// range. Returns `None` if nothing remains, if the catch-up is waiting, or if too many pieces are in flight.
     pub(crate) fn next_piece(&self) -> Option<AppendEntries> {
         let has_more = self.remaining.previous.index < self.remaining.last;
         let may_send = !self.is_waiting && self.sent_ahead.len() < CATCH_UP_PIECES_MAX;
@@ -111,6 +111,9 @@ impl CatchUp {
 }
 
 /// Returns the last entry that the Raft core counts as in flight after it has made this request.
+///
+/// `may_shorten` means that the core does not know the sizes of the entries, so fewer of them may be sent. The core
+/// then counts none of them.
 fn last_in_flight(append: &AppendEntries) -> Index {
     if append.may_shorten {
         append.previous.index

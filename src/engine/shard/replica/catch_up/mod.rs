@@ -1,25 +1,25 @@
 //! Sends log entries to a follower that is far behind. This process is called a *catch-up*.
 //!
-//! The Raft core may request many old entries at once. Reading and sending them in one go would occupy the disks and
-//! the nodes for milliseconds, and delay the commands of clients. So a catch-up splits the range into small *pieces*,
-//! and sends one piece after the other without further requests. Requests that the core makes in the meantime are
-//! merged into the catch-up.
+//! The Raft core (the protocol logic, without I/O) may request that many old entries be sent at once. Reading and
+//! sending them in one go would occupy the disks and the nodes for milliseconds, and delay the commands of clients. So
+//! a catch-up splits the range into small *pieces*, and repeats these steps until all are sent or too many are in
+//! flight:
 //!
-//! ```text
-//!                                  ┌── in memory ──> send ──────────────┐
-//!   request of the core ──> piece ─┤                                    ├──> next piece, until all are sent
-//!      ^                           └── on disk ────> read, then send ───┘    or too many are in flight
-//!      └────── acknowledged pieces make the core request later entries
-//! ```
+//! 1. Obtain a permit, usually from the shard's *pacer*, which limits the speed of catch-ups.
+//! 2. If the piece is not in memory, wait for a *read slot*, and read the piece from disk. The slots limit the
+//!    concurrent reads of a shard.
+//! 3. Send the piece.
 //!
-//! Before a piece is sent, the catch-up needs a permit, which usually comes from the shard's pacer. To read from disk,
-//! it also needs a *read slot*, because a shard limits its concurrent reads. `follower` chooses the next piece, `pacer`
-//! decides when it may be sent, and `rate` adapts the pacer's speed.
+//! As the follower acknowledges pieces, the core requests later entries. Those requests are merged into the catch-up.
+//!
+//! The module `follower` chooses the next piece, `pacer` decides when it may be sent, and `rate` adapts the pacer's
+//! speed.
 //!
 //! Invariants:
 //!
 //! * A leader has at most one catch-up for each follower, and its catch-ups end with its term.
-//! * A catch-up sends its pieces in log order, unless it starts over, and waits for one disk read at a time.
+//! * A catch-up sends its pieces in log order, unless it starts over.
+//! * A catch-up waits for one disk read at a time.
 
 mod follower;
 mod pacer;
@@ -78,9 +78,10 @@ impl Group {
         }
     }
 
-    /// Called when reading a piece from disk has failed. Ends the catch-up. Unless the entries were compacted away,
-    /// this replica's copy of them is unreadable. It then transfers its leadership if possible, so that another replica
-    /// can send them.
+    /// Ends the catch-up, because reading a piece from disk has failed.
+    ///
+    /// If the entries were not compacted away, this replica's copy of them is unreadable. The replica then tries to
+    /// transfer its leadership, so that another replica can send them.
     pub(crate) fn on_piece_unreadable<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -110,8 +111,8 @@ impl Leader<'_> {
         let growth = LogGrowth::new(self.replica.last_index(), context.now_ns);
         if let Some(catch_up) = self.catch_up_of(to) {
             catch_up.on_request(append);
-            // Keep the record of commit progress current while the catch-up is queued. If commits stall meanwhile, they
-            // may depend on this follower, and the catch-up can then bypass the pacer when its turn comes.
+            // Check for stalled commits even while the catch-up waits in the pacer's queue. A stall suggests that the
+            // group needs this follower, so the catch-up may bypass the pacer once it is resumed.
             let _ = self.update_growth(context.now_ns, to);
         } else {
             self.state
@@ -130,9 +131,9 @@ impl Leader<'_> {
             .find(|catch_up| catch_up.to == to)
     }
 
-    /// Sends pieces as long as they are in memory and permitted, and starts to read the first piece that is only on
-    /// disk. If the connection to the follower cannot take an append, the catch-up pauses until the Raft core makes
-    /// another request.
+    /// Sends pieces as long as they are in memory and have a permit. At the first piece that is only on disk, starts a
+    /// read and returns. If no append can be sent to the follower at the moment, the catch-up pauses until the Raft
+    /// core makes another request.
     fn continue_catch_up<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -185,8 +186,8 @@ impl Leader<'_> {
         let reason = self.update_growth(now_ns, to);
         let catch_up = self.catch_up_of(to).expect("it has more to send");
         if catch_up.permit.is_none() {
-            // A catch-up is not paced while the log is short of space, because entries can be freed once the follower
-            // has them.
+            // Pacing is skipped while the log is short of space (any level above `SpaceLevel::Free`), because entries
+            // can be freed once the follower has them. It is also skipped while the log is idle.
             context.pacer.on_durable(context.log.durable(), now_ns);
             let is_free = reason == Some(SendPermit::Unpaced)
                 || context.log.space_level() > SpaceLevel::Free
@@ -220,6 +221,7 @@ impl Leader<'_> {
         }
     }
 
+    /// Charges a sent piece to its permit, and advances the catch-up past `last`, the piece's last entry.
     fn on_piece_sent<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -238,12 +240,13 @@ impl Leader<'_> {
                 }
                 catch_up.on_sent(Position { term, index: last });
             }
-            // The log was compacted past this entry during the read. The follower then gets a checkpoint, or requests
-            // entries that the log still contains.
+            // If the term is unknown, the log was compacted past this entry during the read. The follower then gets a
+            // checkpoint, or entries that the log still contains.
             (None, _) | (_, None) => self.state.catch_ups.end(to),
         }
     }
 
+    /// Starts reading the next piece from disk. If no read slot is free, queues the catch-up for one instead.
     fn load_piece<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -3,8 +3,9 @@
 //!
 //! Catch-ups use the same disks and CPU cores as the commands of clients, and would slow those down. So each piece gets
 //! a *time slot*, and the next piece waits until that slot has ended. The slot's length is the piece's size divided by
-//! the current speed. If limits are configured for the disk, they lengthen or replace that time. Slots are also booked
-//! in a schedule that all shards of the node share, so shards that send at the same time take turns.
+//! the current speed. If the disk has configured limits (IOPS or bandwidth), the length also depends on those limits.
+//! Slots are also *booked* (reserved) in a schedule that all shards of the node share, so shards that send at the same
+//! time take turns.
 //!
 //! A piece needs no slot in these cases:
 //!
@@ -47,13 +48,13 @@ pub(super) enum SendPermit {
 pub(super) struct LogGrowth {
     /// The last index of the log at the previous `update`.
     last: Index,
-    /// The number of entries that may be sent without a time slot. A whole piece may be sent if this is at least 0, so
-    /// it can become negative. It starts at -1, so that the log must grow first.
+    /// The credit of entries that may be sent without a time slot. While the credit is at least 0, a whole piece may be
+    /// sent, which can overdraw it. It starts at -1, so that the log must grow first.
     spare_entries: i64,
     /// The commit index at the previous `update`.
     commit_index: Index,
-    /// The time of the last `update` at which commits were not stalled. They are stalled if uncommitted entries exist,
-    /// and the commit index has not changed since the previous `update`.
+    /// The time from which a stall of commits is measured. An `update` resets it, unless entries were uncommitted at
+    /// the previous `update` and the commit index has not changed since.
     stalled_since_ns: u64,
 }
 
@@ -132,7 +133,7 @@ impl CatchUpPacer {
         self.rate.on_piece_sent();
     }
 
-    /// Records the newest durable batch of the log, from which `is_idle` detects whether the log is writing.
+    /// Records the newest durable batch of the log. `is_idle` measures the time since this value last changed.
     pub(crate) fn on_durable(&mut self, written: Sequence, now_ns: u64) {
         if written != self.written {
             self.written = written;
@@ -149,8 +150,10 @@ impl CatchUpPacer {
         now_ns >= self.due_ns
     }
 
-    /// Takes the next time slot if it is due, and returns whether it was. The slot is charged for a full piece before
-    /// the piece is read. Otherwise many pieces would be read at once.
+    /// Takes the next time slot and returns `true`, or returns `false` if that slot is not due yet.
+    ///
+    /// The piece has not been read yet, so its size is unknown. The slot is charged for a full piece right away,
+    /// because otherwise many catch-ups could take the same slot, and read their pieces at once.
     pub(crate) fn try_take(&mut self, now_ns: u64) -> bool {
         let is_due = self.is_due(now_ns);
         if is_due {
@@ -166,8 +169,8 @@ impl CatchUpPacer {
         self.due_ns = due_ns.saturating_sub(self.rate.cost_ns(CATCH_UP_PIECE_BYTES));
     }
 
-    /// Called when the previous piece was booked in the node's shared schedule. If other pieces were ahead of it, its
-    /// slot begins only after `wait_ns`, and the next piece is postponed accordingly.
+    /// Postpones the next piece after a piece of `bytes` was booked in the node's shared schedule. `wait_ns` is the
+    /// time until the booked slot begins, which is 0 if no other slot is ahead of it.
     fn on_booked(&mut self, bytes: usize, wait_ns: u64, now_ns: u64) {
         if wait_ns > 0 {
             let end_ns = now_ns + wait_ns + self.rate.cost_ns(bytes);
@@ -205,9 +208,9 @@ impl<S: Environment> ShardContext<S> {
         self.pacer.on_booked(bytes, wait_ns, self.now_ns);
     }
 
-    /// Books the pause that follows `bytes` of background I/O in the node's shared schedule, and returns the time until
-    /// that pause ends. The length of the pause is derived from the disk's configured limits, or is `usual_ns` if there
-    /// are none.
+    /// Books a slot for `bytes` of background I/O in the node's shared schedule, and returns the time until that slot
+    /// ends. The caller pauses for that time. The slot lasts `usual_ns`, unless the disk's configured limits give
+    /// another length.
     pub(crate) fn book_pause_ns(&self, io_kind: BackgroundIo, bytes: usize, usual_ns: u64) -> u64 {
         let timer_to_set = self
             .log
@@ -218,7 +221,7 @@ impl<S: Environment> ShardContext<S> {
         pause_ns + self.book_ns(io_kind, pause_ns)
     }
 
-    /// Books a pause of `pause_ns` in the node's shared schedule. Returns the time until the pause begins.
+    /// Books a slot of length `pause_ns` in the node's shared schedule. Returns the time until the slot begins.
     fn book_ns(&self, io_kind: BackgroundIo, pause_ns: u64) -> u64 {
         let wait = self
             .log
@@ -246,7 +249,7 @@ mod tests {
     use crate::limits::CATCH_UP_BYTES_PER_SECOND_MIN;
     use crate::storage::BackgroundIoBudgets;
 
-    /// Sends as much as possible for one second, in turns that are `turn_ns` apart. Returns the bytes that were sent.
+    /// Polls the pacer every `turn_ns` for one second, and sends as much as it allows. Returns the bytes sent.
     fn fed_in_a_second(turn_ns: usize, piece_bytes: usize) -> u64 {
         let (mut pace, mut bytes) = (CatchUpPacer::default(), 0);
         for now_ns in (1_000_000_000..2_000_000_000).step_by(turn_ns) {
@@ -309,7 +312,7 @@ mod tests {
         assert_eq!(pace.enqueue(CATCH_UP_BURST_NS, catch_up), None);
     }
 
-    /// Looks at a log whose entries are all committed.
+    /// Updates `growth` with a log that ends at `last`, and whose entries are all committed.
     fn turn_at(growth: &mut LogGrowth, last: u64) -> Option<SendPermit> {
         growth.update(Index::new(last), Index::new(last), 0)
     }
@@ -340,7 +343,7 @@ mod tests {
         assert_eq!(turn, None);
     }
 
-    /// This holds however long ago the last look was.
+    /// Commits do not count as stalled if all entries were committed at the previous `update`, however long ago.
     #[test]
     fn a_log_with_nothing_to_commit_does_not_stand_still() {
         let last = Index::new(100);

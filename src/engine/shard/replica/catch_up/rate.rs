@@ -1,14 +1,11 @@
 //! Adapts the speed of a shard's catch-ups, which send old entries to followers that are far behind.
 //!
 //! Catch-ups should be as fast as possible without slowing down clients. Every client command waits for a durable
-//! write, and these writes share the disk and the CPU core with catch-ups. So the speed is controlled by the mean
-//! duration of writes:
+//! write, and these writes share the disk and the CPU core with catch-ups. So the mean duration of writes controls the
+//! speed:
 //!
-//! ```text
-//!   no catch-up is active   measure the mean duration of writes, as the baseline
-//!   a catch-up is active    writes take at most a third longer than the baseline ──> raise the speed
-//!                           writes take longer than that                         ──> lower the speed
-//! ```
+//! * While no catch-up is active, the mean duration is measured as the *baseline*.
+//! * During a catch-up, the speed falls if the mean exceeds the baseline by more than a third, and otherwise rises.
 
 use crate::limits::{CATCH_UP_BYTES_PER_SECOND_MAX, CATCH_UP_BYTES_PER_SECOND_MIN};
 use crate::storage::Sequence;
@@ -33,7 +30,7 @@ struct WriteSample {
 #[derive(Debug)]
 pub(super) struct CatchUpRate {
     bytes_per_second: u64,
-    /// The mean duration of a write while no catch-up is active.
+    /// A moving average of the duration of writes while no catch-up is active.
     baseline_ns: Option<u64>,
     sample: WriteSample,
     /// The newest batch of the write that is being timed, and the time of its submission. Only one write is timed at a
@@ -86,6 +83,8 @@ impl CatchUpRate {
         }
     }
 
+    /// Evaluates a complete sample. If a catch-up was active, raises or lowers the speed by a quarter. Otherwise moves
+    /// the baseline a quarter of the way towards the sample's mean.
     fn adjust(&mut self) {
         let mean_ns = self.sample.took_ns / self.sample.writes;
         let baseline_ns = *self.baseline_ns.get_or_insert(mean_ns);
@@ -93,8 +92,8 @@ impl CatchUpRate {
             self.baseline_ns = Some((3 * baseline_ns + mean_ns) / 4);
             return;
         }
-        // The goal is that the slowest commands take at most 50 % longer. Catch-ups affect them more than the mean, so
-        // the mean may grow only by a third.
+        // The goal is that the slowest commands take at most 50 % longer. Catch-ups delay the slowest writes more than
+        // the average write, so the limit for the mean is lower: a third.
         let are_writes_slowed = mean_ns > baseline_ns + baseline_ns / 3;
         let wanted = match are_writes_slowed {
             true => self.bytes_per_second / 4 * 3,
@@ -109,7 +108,7 @@ impl CatchUpRate {
 mod tests {
     use super::*;
 
-    /// One second of consecutive writes, each of which takes `took_ns`.
+    /// Simulates one second of consecutive writes, each of which takes `took_ns`.
     fn write(rate: &mut CatchUpRate, now_ns: &mut u64, took_ns: u64, is_catching_up: bool) {
         let end_ns = *now_ns + 1_000_000_000;
         while *now_ns < end_ns {

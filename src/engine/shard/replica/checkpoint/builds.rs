@@ -1,17 +1,19 @@
 //! Builds large state machines from their checkpoints in the background, after a node has started.
 //!
 //! Decoding a large state is slow, and small groups on the same shard should not have to wait for it. So a replica with
-//! a large state starts without its machine, and the shard decodes such states one at a time, the smallest first.
-//! `repacking`, which rebuilds a machine to defragment its memory, uses the same queue.
+//! a large state starts without its machine, and meanwhile only votes and stores entries. The shard decodes such states
+//! one at a time, the smallest first. `repacking`, which rebuilds a machine to defragment its memory, uses the same
+//! queue.
 //!
-//! ```text
-//!   start ──> votes, stores entries ──> a thread decodes the checkpoint ─┬─> applies entries
-//!                                                                        ├─> no memory: machine is unloaded
-//!                                                                        └─> cannot restore: machine stops
-//! ```
+//! A build has one of these outcomes:
 //!
-//! Only the machine is deferred: the replica contacts the other members immediately. They may know that this node's
-//! disk was rolled back to an older state. The node must learn that early, to stop its other replicas from voting.
+//! * The machine is restored, and applies entries.
+//! * The state does not fit into memory, so the machine stays unloaded.
+//! * The checkpoint cannot be restored, so the machine stops with an error.
+//!
+//! The replica does not wait for the build before it contacts the other members. Those members may reveal that this
+//! node's disk was rolled back to an older state. The node must learn of a rollback early, to stop its other replicas
+//! from voting.
 
 use crate::limits::STREAM_REPEAT_NS;
 use crate::shard::parts::{Environment, Notice};
@@ -25,9 +27,9 @@ use std::collections::BTreeMap;
 /// The queue of a shard's replicas whose machines have yet to be built.
 #[derive(Debug, Default)]
 pub(crate) struct MachineBuilds {
-    /// The waiting replicas, ordered by the size of their state. If memory is short, this order prevents a large state
-    /// from displacing many smaller ones. The value is the time at which the replica next tells its leader that it is
-    /// being built.
+    /// The waiting replicas, ordered by the size of their state in bytes. If memory is short, this order prevents a
+    /// large state from displacing many smaller ones. Each value is the time, in nanoseconds, at which the replica next
+    /// reports the pending build to its leader.
     waiting: BTreeMap<(u64, GroupId), u64>,
     /// Whether a checkpoint is being read and decoded.
     is_reading: bool,
@@ -53,8 +55,11 @@ impl MachineBuilds {
             .count()
     }
 
-    /// Starts to decode the next checkpoint, unless one is being decoded. Also reports to the leader of each waiting
-    /// replica that the machine is being built, so that the leader does not send its own state.
+    /// Starts to decode the next checkpoint, unless one is being decoded.
+    ///
+    /// Each waiting replica also periodically reports to its leader that its machine is being built, so that the leader
+    /// does not send a snapshot. The report is the message `KeptSays::Rebuilds(0)`, which needs the cluster version
+    /// `Rules::KEEPING`.
     pub(crate) fn maintain<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -128,6 +133,8 @@ impl Group {
     }
 }
 
+/// Gives the group the machine that `result` describes, or handles the failure. If the machine cannot be restored,
+/// `Host::refused` provides a stopped placeholder for it.
 fn finish_build<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,

@@ -1,12 +1,8 @@
 //! Decodes a checkpoint (a snapshot of a group's state) in the background.
 //!
-//! Decoding a large state would block the shard's event loop. So an async task reads the chunks from the log and passes
-//! them to another thread, which decodes them. The shard then only has to create the state machine from the result,
-//! which is quick.
-//!
-//! ```text
-//!   log ── chunks ──> a thread decodes header and state ──> DecodedState ──> the shard creates the machine
-//! ```
+//! Decoding a large state would block the shard's event loop. So an async task reads the checkpoint's chunks from the
+//! log, and passes them to another thread. That thread decodes them into a `DecodedState`. The shard then only has to
+//! create the state machine from the `DecodedState`, which is quick.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{ColdResult, ShardContext};
@@ -30,18 +26,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 pub(crate) struct DecodedState {
     /// The record of the group's creation, and the group's configuration at the checkpoint.
     pub(super) header: CheckpointHeader,
-    /// The decoded state of the machine and of its `Host`, which runs the machine and holds its sessions and timers.
+    /// The decoded ("thawed") state of the machine and of its `Host`. The host runs the machine, and holds its sessions
+    /// and timers.
     pub(super) host: ThawedHost,
 }
 
 impl DecodedState {
-    /// Returns whether this is the state at `index`. Also checks that the checkpoint's Raft configuration is not from a
-    /// later entry.
+    /// Returns whether this is the state at `index`, with a Raft configuration from no later entry than `index`.
     pub(crate) fn is_at(&self, index: Index) -> bool {
         self.host.index() == index && self.header.configuration.0 <= index
     }
 
-    /// Returns the rules (the cluster version) that a binary must support to read this checkpoint.
+    /// Returns the cluster version (`Rules`) that a binary must support to read this checkpoint. A Raft configuration
+    /// that does not fit the first configuration format needs at least `Rules::MEMBERS`.
     pub(super) fn rules(&self) -> Rules {
         match self.header.configuration.1.fits_version_1() {
             true => self.host.rules(),
@@ -49,8 +46,8 @@ impl DecodedState {
         }
     }
 
-    /// Creates the state machine. Returns its host, together with the index and the contents of the checkpoint's
-    /// configuration.
+    /// Creates the state machine. Returns its host, and the checkpoint's Raft configuration together with the log index
+    /// of that configuration.
     pub(crate) fn restore(
         self,
         registry: &Registry,
@@ -130,6 +127,8 @@ async fn pause<D: Disk>(disk: &D) -> Result<(), DecodeFailure> {
         .map_err(|_| DecodeFailure::Cancelled)
 }
 
+/// Reads the next chunk, or returns `None` after the last one. Fails with `NoMemory` if no memory is left for the
+/// state.
 async fn next_chunk<D: Disk>(
     disk: &D,
     group: GroupId,

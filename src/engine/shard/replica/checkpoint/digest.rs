@@ -2,6 +2,9 @@
 //!
 //! The hash covers the bytes as the encoder produced them, so the backup can detect corruption both on the disk and on
 //! the network.
+//!
+//! A checkpoint begins with a *preamble*, which lists the group's members. The preamble is not part of a backup, so the
+//! size and the hash exclude it.
 
 use margay_raft::Position;
 use margay_types::History;
@@ -10,15 +13,16 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// The running size and hash of a checkpoint that is being written, without its preamble.
 pub(super) struct Digest {
-    /// The description of the state for the backup, whose size and number of chunks grow with each `add`.
+    /// The summary that the backup receives. Each `add` increases its counts of bytes and chunks.
     state: PinnedState,
     hash: Xxh3,
-    /// The number of preamble bytes that have yet to be skipped. The preamble begins the checkpoint and lists the
-    /// group's members. It is not part of a backup.
+    /// The number of preamble bytes that have yet to be skipped.
     preamble_bytes: usize,
 }
 
 impl Digest {
+    /// Starts the digest of the state at the log position `at`. `history` lists the group's forced recoveries, in which
+    /// an operator let it continue without a quorum.
     pub(super) fn new(at: Position, history: History, preamble_bytes: usize) -> Self {
         Self {
             state: PinnedState::at(at.index, at.term, history),
@@ -36,8 +40,8 @@ impl Digest {
         self.state.chunks += 1;
     }
 
-    /// Returns the description of the complete state. A state machine may keep log entries as part of its state, and
-    /// `kept_bytes` is their total size.
+    /// Returns the completed summary. `kept_bytes` is the total size of the log entries that the state machine keeps as
+    /// part of its state.
     pub(super) fn finish(mut self, kept_bytes: u64) -> PinnedState {
         self.state.hash = self.hash.digest128();
         self.state.kept_bytes = kept_bytes;

@@ -1,20 +1,21 @@
-//! Encodes a frozen state into the chunks of a checkpoint, and verifies that the chunks can be decoded again.
+//! Encodes a frozen state (a read-only copy of a group's state) into the chunks of a checkpoint, and verifies that the
+//! chunks can be decoded again.
 //!
-//! Once a checkpoint (a snapshot of a group's state) is complete, the log may discard the entries that it replaces. If
-//! the checkpoint could not be decoded, that data would be lost. So each checkpoint undergoes a *trial*, which decodes
-//! it and discards the result. If the encoding or the trial fails, the checkpoint is not completed, the entries stay in
-//! the log, and the group's state machine stops with an error that gives the reason.
+//! Once a checkpoint is complete, the log may discard the entries that it replaces. If the checkpoint could not be
+//! decoded, that data would be lost. So each checkpoint undergoes a *trial*, which decodes it and discards the result.
+//! If the encoding or the trial fails, the checkpoint is not completed, and the entries stay in the log. The group's
+//! state machine then stops with an error that gives the reason.
 //!
-//! A small state is encoded directly on the shard's thread. A large state takes seconds, so it is encoded on another
-//! thread. Its encoded form is never in memory as a whole, because the encoder blocks until the log has accepted the
-//! earlier chunks. The shard completes the checkpoint by writing a *pointer* record.
+//! A small state is encoded directly on the shard's thread. A large state takes seconds, so it goes through these
+//! steps:
 //!
-//! ```text
-//!   shard            freeze ─> EncodeJob       writes each chunk to the log           writes the pointer
-//!                                 │                    ^                                      ^
-//!   encoder thread                └─> encode ─> chunk ─┤                                      │
-//!   trial thread                                       └─> decode and discard ─> End(Ok) ─────┘
-//! ```
+//! 1. An encoder thread cuts the encoded state into chunks. It sends each chunk both to the shard, which writes it to
+//!    the log, and to a trial thread. The encoder blocks while either lags behind, so the encoded state is never in
+//!    memory as a whole.
+//! 2. When the trial has ended, the encoder thread sends the result as `EncodedPiece::End`.
+//! 3. If the trial has passed, the shard writes a record that completes the checkpoint.
+//!
+//! A *piece* (`EncodedPiece`) is one message to the shard: either a chunk, or the final result.
 
 use crate::limits::CHECKPOINT_CHUNK_BYTES;
 use crate::shard::parts::Environment;
@@ -38,8 +39,8 @@ const URGENT_PAUSE: Duration = Duration::from_millis(1);
 pub(super) struct FlowControl {
     /// Whether the latest piece has yet to be written to the log. The task delivers no further piece while this is set.
     pub(super) is_piece_pending: Cell<bool>,
-    /// Whether the pieces must be delivered faster, for example because the group appends quickly, disk space is short,
-    /// or another group waits for the encoder.
+    /// Whether the pieces must be delivered faster. Possible reasons are that the group's log grows quickly, that disk
+    /// space is short, or that another group waits for the encoder.
     pub(super) is_urgent: Cell<bool>,
     /// Whether the checkpoint was cancelled.
     pub(super) is_cancelled: Cell<bool>,
@@ -142,8 +143,9 @@ impl EncodeJob {
     /// dropped.
     /// Test: `an_encoder_whose_pieces_nobody_takes_ends`.
     ///
-    /// The first trial, `Host::try_checkpoint`, needs no second copy of the state in memory, but it may reject a valid
-    /// checkpoint. If it fails, the state is encoded again for a full trial with `restore`.
+    /// The state first gets a cheap trial, `Host::try_checkpoint`, which needs no second copy of the state in memory.
+    /// That trial may reject a valid checkpoint. So after a rejection, the state is encoded again for a full trial with
+    /// `restore`.
     fn run_on_thread(self, pieces: &Sender<EncodedPiece>) {
         let ended = match self.encode(Some(pieces), Host::try_checkpoint) {
             Err(EncodeFailure::NotDecoded(_)) => self.encode(None, restore),
@@ -237,7 +239,7 @@ impl ChunkSink<'_> {
         };
         if !is_taken || self.to_try.send(chunk).is_err() {
             self.is_cancelled = true;
-            // Unwinds without a panic message, because the machine did not panic.
+            // Abort the encoder. `resume_unwind` prints no panic message, which would wrongly blame the machine.
             std::panic::resume_unwind(Box::new(Cancellation));
         }
     }
@@ -285,6 +287,8 @@ pub(super) fn deliver<S: Environment>(
     }
 }
 
+/// Starts the encoder thread, and passes its pieces to `inbox` with pauses between them. The pauses leave the disk to
+/// other work, and are shorter if the checkpoint is urgent.
 async fn deliver_pieces<D: Disk>(
     disk: &D,
     inbox: &ColdInbox<D>,

@@ -4,13 +4,9 @@
 //! only lists them in its *live set*. So after a replica has received and decoded a checkpoint, it must get a copy of
 //! each listed entry before it can install the state.
 //!
-//! The replica scans the live set in passes. Each pass requests the entries that the local log lacks. The next pass
-//! starts when the copies are *covered*, which means that they are durable and a later durable write records that fact.
-//!
-//! ```text
-//!   checkpoint decoded ──> pass ──> entries are missing: request them ──> copies are covered ──> next pass
-//!                           └─────> no entry is missing: install the state
-//! ```
+//! The replica scans the live set in passes. Each pass requests the entries that the local log lacks, and writes the
+//! received copies to the log. The next pass waits until the copies are *covered*: they are durable, and a later
+//! durable write records that fact. When a pass finds no entry missing, the state can be installed.
 //!
 //! Because only missing entries are requested, a replica that was merely behind fetches little. For the same reason, a
 //! transfer resumes after either side has restarted, even with a newer checkpoint.
@@ -29,13 +25,13 @@ use margay_types::{GroupId, Index};
 /// The progress of one pass over the live set.
 #[derive(Clone, Copy, Debug)]
 enum FetchPass {
-    /// The log has all live entries before `next`.
+    /// The pass has found no entry missing so far, and continues at `next`.
     Checking { next: Index },
-    /// Some live entries before `next` were missing, and have been requested.
+    /// The pass has requested missing entries, and continues at `next`. `has_received` is whether any have arrived.
     Requesting { next: Index, has_received: bool },
     /// All missing entries have been requested. Another pass follows when the responses have arrived or timed out.
     Waiting { has_received: bool },
-    /// The log has all live entries, so the state can be installed.
+    /// The log has all entries of the live set, so the state can be installed.
     Complete,
 }
 
@@ -70,8 +66,8 @@ pub(super) struct EntryFetch {
     in_flight: usize,
     /// The time of the latest request.
     asked_ns: u64,
-    /// The time of the latest progress. The arrival of entries counts as progress. Unless `asks_all_members` is set, so
-    /// does a step of the pass that finds nothing missing.
+    /// The time of the latest progress, from which a stalled fetch is detected. Progress means that entries were
+    /// stored. While only the leader is asked, a scan step that finds nothing missing also counts.
     pub(super) progress_ns: u64,
     /// The log batch that contains the most recently written copies.
     pub(super) stored: Sequence,
@@ -99,14 +95,15 @@ impl EntryFetch {
         self.live.get(entry.index()).map(id_of) == Some(EntryId::of(entry))
     }
 
-    /// Records that an operator who restores a backup has sent all entries without being asked. That counts as the
-    /// first pass.
+    /// Counts the first pass as done, for a restore from a backup. In a restore, the operator sends all entries without
+    /// being asked.
     pub(super) fn on_all_sent(&mut self, now_ns: u64) {
         self.pass = FetchPass::Waiting { has_received: true };
         (self.asked_ns, self.progress_ns) = (now_ns, now_ns);
     }
 
-    /// Continues the pass at index `first`, and returns the missing entries for one request.
+    /// Scans the next part of the live set, from index `first` on, and advances the pass. Returns the missing entries
+    /// of that part, which fit into one request.
     fn take_wanted<D: Disk>(&mut self, log: &Log<D>, group: GroupId, first: Index) -> Vec<EntryId> {
         let (mut wanted, mut bytes, mut next) = (Vec::new(), 0, None);
         for (count, entry) in self.live.from(first).enumerate() {
@@ -151,16 +148,16 @@ impl Group {
             return StepTiming::Never;
         };
         if now_ns - fetch.progress_ns > STREAM_TIMEOUT_NS {
-            // Ignore the leader's offers of a checkpoint for longer than its own timeout. The leader then abandons this
-            // transfer, and offers its newest checkpoint.
+            // The fetch has stalled. Ignore the leader's offers of a checkpoint until the transfer has timed out on the
+            // leader too. The leader then starts over with its newest checkpoint.
             self.checkpoints.refill_after_ns = now_ns + STREAM_TIMEOUT_NS + 2 * STREAM_REPEAT_NS;
             self.drop_incoming(context);
             return StepTiming::Never;
         }
         let is_late = now_ns - fetch.asked_ns > STREAM_REPEAT_NS;
         fetch.in_flight = if is_late { 0 } else { fetch.in_flight };
-        // Older binaries must not open a log that contains these copies. So wait until the node's on-disk format has
-        // been raised, which locks them out.
+        // Older binaries must not open a log that contains the fetched entries. So wait until the node's on-disk format
+        // version has been raised, which locks those binaries out. Also wait if too many requests are in flight.
         if !context.format.request(decoded.rules()) || fetch.in_flight >= KEPT_READS_MAX {
             return StepTiming::Later;
         }

@@ -1,26 +1,21 @@
 //! Lets a backup take the checkpoints of many groups at a single point in time.
 //!
-//! Groups have independent logs, so checkpoints that are taken separately could contain a later write to one group but
-//! lack an earlier write to another. To prevent that, each leader *holds*: it appends a checkpoint entry `C`, and then
-//! appends nothing until the operator's backup command releases the hold.
+//! Groups have independent logs. Checkpoints that are taken separately could therefore contain a later write to one
+//! group, but lack an earlier write to another. To prevent that, each leader begins a *hold*: it appends a checkpoint
+//! entry, and then appends nothing until the operator's backup command releases the hold. The command releases no hold
+//! until all groups have committed their checkpoint entries.
 //!
 //! One execution of the backup command is called a *run*. For each run, the leader reserves a *pin*, which keeps the
 //! checkpoint available for download.
 //!
-//! ```text
-//!   group a   ── Hold: appends C ── committed ────────┬── Release ── quorum responds ──> Unbroken
-//!   group b   ────── Hold: appends C ──── committed ──┼──── Release ── quorum responds ──> Unbroken
-//!                                             the point in time
-//! ```
-//!
-//! The operator releases no hold until all groups have committed their checkpoint entries. A leader reports its hold as
-//! *unbroken* if two conditions are met:
+//! A leader reports its hold as *unbroken* if two conditions are met:
 //!
 //! * Its log still ended at the checkpoint entry when the release arrived.
 //! * A quorum has responded to a heartbeat round that began after the release. This proves that no later leader had
 //!   been elected before the release.
 //!
 //! If all holds are unbroken, then just before the first release, each group's committed log ended at its checkpoint.
+//! That moment is the backup's point in time.
 //!
 //! This proof relies on the log, not on a clock. The timeout of a hold only limits how long commands are delayed. An
 //! expired hold is still unbroken if nothing was appended.
@@ -49,8 +44,8 @@ pub(crate) struct BackupHold {
     until_ns: u64,
     /// The id of the backup run that requested the hold.
     run: u64,
-    /// The time until which the leader prepares for a hold. Until then it postpones its own checkpoints, and does not
-    /// transfer leadership to balance the load.
+    /// The end of the preparation that precedes a hold. While it prepares, the leader postpones its own checkpoints,
+    /// and does not transfer leadership to balance the load.
     prepare_until_ns: u64,
 }
 
@@ -78,6 +73,7 @@ impl BackupHold {
         self.end_ns() > 0
     }
 
+    /// Returns the time at which both the hold and the preparation are over, or 0 if neither is set.
     fn end_ns(&self) -> u64 {
         self.until_ns.max(self.prepare_until_ns)
     }
@@ -97,8 +93,11 @@ impl BackupHold {
     }
 }
 
-/// Handles one step of a point-in-time backup. All groups that the request names take the step in the same iteration of
-/// the shard's event loop.
+/// Handles one step of a point-in-time backup, for all groups that the request names. They all take the step in the
+/// same iteration of the shard's event loop.
+///
+/// `Prepare`, `Hold` and `Release` advance the hold. `Look` polls the progress of the checkpoint, and `Measure` reports
+/// the available space. `Keep` restarts the timeouts of the run's pins, and `Drop` ends the run.
 pub(crate) fn on_hold_step<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -181,9 +180,11 @@ impl Group {
         state.is_some_and(|it| it.hold.blocks_appends(context.now_ns))
     }
 
-    /// Returns whether the leader must postpone its own checkpoints for a backup. Otherwise, among many busy groups,
-    /// some group would always be writing a checkpoint, and the groups would never all be ready to hold. Checkpoints
-    /// are not postponed if disk space is short.
+    /// Returns whether the leader must postpone its own checkpoints for a backup. It must while it prepares or holds,
+    /// unless disk space is short.
+    ///
+    /// Without this rule, many busy groups would never be ready to hold at the same time, because one of them would
+    /// always be writing a checkpoint.
     pub(super) fn postpones_checkpoints_for_backup<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -202,8 +203,8 @@ impl Group {
 
     /// Returns `Ready` if this replica can begin a hold, and otherwise the obstacle.
     ///
-    /// A replica skips a checkpoint entry while it is writing an earlier checkpoint. So no other checkpoint may be in
-    /// progress, not even as an entry that has yet to be applied.
+    /// A replica ignores a checkpoint entry while it is writing an earlier checkpoint. So a hold cannot begin while a
+    /// checkpoint is being written, or while an earlier checkpoint entry has yet to be applied.
     fn hold_readiness<S: Environment>(&mut self, context: &ShardContext<S>) -> HoldStage {
         if self.awaits_backup() {
             return HoldStage::BeingRestored;
@@ -233,6 +234,8 @@ impl Group {
         }
     }
 
+    /// Appends the checkpoint entry, blocks further appends and reserves the run's pin, if this replica is ready. A
+    /// repeated request only reports the stage of the hold.
     fn begin_hold<S: Environment>(&mut self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
         let key = (self.id(), run);
         match context.pins.get(key).map(|it| it.target) {
@@ -270,6 +273,7 @@ impl Group {
         self.is_leading() && self.replica.term() == at.term
     }
 
+    /// Returns the stage of an unreleased hold whose checkpoint entry is at `at`.
     fn stage_of_hold(&self, at: Position) -> HoldStage {
         let is_last = self.replica.last_index() == at.index;
         if !self.leads_in_term_of(at) {
@@ -283,6 +287,8 @@ impl Group {
         }
     }
 
+    /// Lets the leader append again, and advances the proof that the hold was unbroken. Removes the run's pin if the
+    /// hold is broken.
     fn release_hold<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -333,8 +339,8 @@ impl Group {
             }
             HoldProof::Confirming(_) if !self.leads_in_term_of(at) => Err(lost_stage(NOT_LEADING)),
             HoldProof::Confirming(read) if !self.is_round_answered(read) => {
-                // The Raft core drops reads when too many are waiting, so request another round. A later round proves
-                // the leadership equally well.
+                // Request another round, because the Raft core drops ReadIndex requests when too many are waiting. A
+                // later round proves the leadership equally well.
                 self.ask_for_round(context);
                 Ok(proof)
             }

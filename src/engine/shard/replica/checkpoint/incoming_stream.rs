@@ -28,8 +28,8 @@ pub(super) enum ReceiveStage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StreamSource {
     Leader,
-    /// An operator is restoring the group from a backup. The state must not be installed yet, because the backup may
-    /// still turn out to be damaged.
+    /// An operator is still sending a backup of the group. The state must not be installed yet, because the backup may
+    /// turn out to be damaged.
     Operator,
     /// An operator has sent the complete backup of the group, and its hash was correct.
     OperatorDone,
@@ -65,8 +65,8 @@ pub(super) struct IncomingStream {
     requested: u32,
     /// The hash of the chunks that were stored so far.
     hash: Xxh3,
-    /// The hash of the chunks that an operator has sent. It excludes chunk 0, which describes the group and which this
-    /// replica creates itself.
+    /// The hash of the chunks that an operator has sent. Chunk 0 is excluded, because this replica creates that chunk
+    /// itself in a restore.
     sent_hash: Xxh3,
     /// The total size of the chunks that were stored so far.
     stored_bytes: u64,
@@ -106,13 +106,13 @@ impl IncomingStream {
         self.at == at && self.offer == *offer
     }
 
-    /// Returns whether the chunks that an operator sent have the given hash, and the stream has the announced size.
+    /// Returns whether the operator's chunks have the hash `hash`, and the stored chunks add up to the announced size.
     pub(super) fn matches_upload(&self, hash: u128) -> bool {
         self.sent_hash.digest128() == hash && self.stored_bytes == self.offer.bytes
     }
 
-    /// Returns the first chunk and the number of chunks to request, and marks them as requested. Returns `None` if no
-    /// chunk is left to request, or more than half of `STREAM_CHUNKS_MAX` are still in flight.
+    /// Chooses the next chunks to request, marks them as requested, and returns `(first, count)`. Returns `None` if no
+    /// chunk is left to request, or if more than half of `STREAM_CHUNKS_MAX` are still in flight.
     pub(crate) fn take_wanted(&mut self) -> Option<(u32, u32)> {
         let ReceiveStage::Receiving = self.stage else {
             return None;
@@ -150,8 +150,10 @@ impl IncomingStream {
             || self.fetch.as_ref().is_some_and(is_fetch_stuck)
     }
 
-    /// Records that the next chunk was written to the log, in `batch`. Returns `false` if it was the last chunk, and
-    /// the hash of all chunks differs from the hash that the leader offered.
+    /// Records that the next chunk was written to the log, in `batch`. Returns `false` if the stream is now complete
+    /// but corrupt: its hash differs from the hash that the leader offered.
+    ///
+    /// An operator's stream begins without a hash, so the computed hash is stored in `offer` instead.
     pub(super) fn on_stored(&mut self, chunk: &[u8], batch: Sequence, now_ns: u64) -> bool {
         self.hash.update(chunk);
         self.stored_bytes += chunk.len() as u64;

@@ -14,18 +14,18 @@ use margay_types::{Index, Rules};
 
 impl Group {
     /// Installs the decoded checkpoint, if possible. Does nothing during an election, or while entries are being read
-    /// from disk for the old machine. The group's housekeeping then tries again.
+    /// from disk for the current state machine. The group's periodic checkpoint task tries again later.
     pub(super) fn try_install<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.replica.is_leader() {
-            // The log holds only one unfinished checkpoint per group, so the received checkpoint would block the
-            // leader's own checkpoints.
+            // Drop the received checkpoint. The log holds only one unfinished checkpoint per group, so keeping it would
+            // prevent this leader from writing its own.
             return self.drop_incoming(context);
         }
         if self.is_loading() || self.replica.role() != Role::Follower {
             return;
         }
-        // Older binaries may be unable to read this configuration or state. If so, wait until the node's on-disk format
-        // has been raised, which locks them out.
+        // Older binaries may be unable to read the received checkpoint. If so, wait until the node's on-disk format
+        // version has been raised, which locks those binaries out.
         let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
         if matches!(stage, Some(ReceiveStage::Decoded(it)) if !context.format.request(it.rules())) {
             return;
@@ -60,7 +60,8 @@ impl Group {
     }
 
     /// Switches the Raft core to the received checkpoint. Then writes the checkpoint's final record, the *pointer*,
-    /// which makes the stored chunks valid.
+    /// which makes the stored chunks valid. `configuration` is the checkpoint's membership, with the index of the entry
+    /// that set it.
     fn switch_to_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -2,27 +2,25 @@
 //!
 //! A checkpoint is the state of a group at a log index. It lets the log *release* (discard) the entries up to that
 //! index, which would otherwise fill the disk. A member that still needs released entries gets the checkpoint instead.
-//! That transfer is called a *stream*, or a *refill*.
+//! That transfer is called a *stream*.
 //!
 //! A checkpoint is stored in the shard's log, as a series of chunks followed by a *pointer* record that completes it. A
 //! state machine may also keep log entries as part of its state. The checkpoint does not contain these *kept entries*,
 //! but lists them in its *live set*.
 //!
-//! ```text
-//!   taking    requests ──> writing, encoding ──> chunks and a pointer in the log ──> release
+//! The leader offers a checkpoint, and the receiver requests the chunks that it lacks, a few at a time. So a stream
+//! resumes after a lost connection, or with another leader that has the same checkpoint.
 //!
-//!   stream    leader: sending, outgoing_stream ── Offer ──> member: receiving, incoming_stream
-//!             (retains checkpoint and log)     <── Ask ───  (requests a few chunks at a time)
-//!                                              ── Chunk ──> after the last: decoding, fetching, installing
-//!
-//!   backup    holds, pins, digest ──> reading ──> operator ──> restoring (into one member of a new group)
-//! ```
-//!
-//! The receiver of a stream requests the chunks that it lacks. So a stream resumes after a lost connection, or with
-//! another leader that has the same checkpoint.
-//!
-//! Of the other modules, `builds` decodes large checkpoints after a node has started, `replay` recovers a state from
-//! the files of a stopped node, and `worker_limit` limits the threads that encode and decode.
+//! | Task                                  | Modules                                                              |
+//! |---------------------------------------|----------------------------------------------------------------------|
+//! | Take a checkpoint, release entries    | `requests`, `writing`, `encoding`, `release`                         |
+//! | Send a stream                         | `sending`, `outgoing_stream`                                         |
+//! | Receive a stream                      | `receiving`, `incoming_stream`, `decoding`, `fetching`, `installing` |
+//! | Make a backup                         | `holds`, `pins`, `digest`, `reading`                                 |
+//! | Restore a backup into a new group     | `restoring`                                                          |
+//! | Decode large checkpoints at startup   | `builds`                                                             |
+//! | Recover a state from a stopped node   | `replay`                                                             |
+//! | Limit encoding and decoding threads   | `worker_limit`                                                       |
 //!
 //! Invariants:
 //!
@@ -84,17 +82,18 @@ pub(crate) struct Checkpoints {
     newest: Index,
     /// The size of the newest complete checkpoint.
     newest_bytes: u64,
-    /// If an attempt to write a checkpoint ran out of space: the size that it had reached, plus one chunk. Zero once a
-    /// later checkpoint has been written.
+    /// A size estimate from an attempt to write a checkpoint that ran out of space: the bytes written, plus one chunk.
+    /// It is reset to zero when a later checkpoint has been written.
     abandoned_bytes: u64,
-    /// The state size that the machine reported for an abandoned attempt, if the checkpoint turned out to be larger.
+    /// The state size that the machine had reported for an abandoned attempt. It is only recorded if the report turned
+    /// out to be too low.
     abandoned_state_bytes: Option<u64>,
     /// The state size that the machine reported for the newest checkpoint. `None` if that checkpoint was received, or
     /// recovered from disk.
     newest_state_bytes: Option<u64>,
-    /// Whether a restart would find the current machine version and cluster version on disk. It reads them from the
-    /// newest checkpoint, or else from the record of the replica's creation. The first cluster version, `Rules::FIRST`,
-    /// records neither.
+    /// Whether the group's current machine version and cluster version are recorded on disk, where a restart would find
+    /// them. The record is in the newest checkpoint, or else in the record of the replica's creation. Under the first
+    /// cluster version (`Rules::FIRST`), no versions are recorded.
     is_versioned: bool,
     /// Whether a checkpoint is wanted although none is due, usually because this group prevents the log from freeing a
     /// segment. The next run of the housekeeping task clears the flag.
@@ -115,15 +114,15 @@ pub(crate) struct Checkpoints {
 pub(crate) struct CheckpointTriggers {
     /// The number of bytes that the group has appended to the log since the last checkpoint began.
     appended_bytes: u64,
-    /// Whether a skip was applied since the last checkpoint began. A skip is an entry by which an operator makes the
+    /// Whether a skip entry was applied since the last checkpoint began. With such an entry, an operator makes the
     /// machine omit a failing callback.
     has_skip: bool,
     /// The largest state size that the machine has reported since the last checkpoint began.
     peak_bytes: u64,
     /// Whether the state is much smaller than `peak_bytes` (see `on_size`).
     has_shrunk: bool,
-    /// Whether this replica needs a newer checkpoint from its leader. It does if its machine has stopped at an entry
-    /// that the offered checkpoint does not include.
+    /// Whether this replica needs a newer checkpoint than its leader has offered. That is the case if its machine has
+    /// stopped at an entry after the offered checkpoint.
     needs_newer_state: bool,
 }
 
@@ -154,9 +153,10 @@ pub(crate) struct OutgoingStreams {
     backoffs: StreamBackoffs,
     /// Whether a member needs a new checkpoint, either to receive it or to free space in its own log.
     is_checkpoint_wanted: bool,
-    /// The heartbeat round that tells the members that the latest checkpoint entry is committed. A member responds to
-    /// that round before it applies the entry. So the leader ignores requests for a checkpoint in responses up to this
-    /// round.
+    /// The heartbeat round that tells the members that the latest checkpoint entry is committed.
+    ///
+    /// A member responds to this round before it applies the entry, so its response may still ask for a checkpoint. The
+    /// leader ignores such requests up to and including this round, if the member's machine is running.
     served_round: Option<Round>,
 }
 
@@ -224,7 +224,7 @@ impl Checkpoints {
         self.newest
     }
 
-    /// Returns the index of the newest checkpoint, like `newest`.
+    /// Returns the index of the newest checkpoint. This is an alias of `newest`.
     pub(crate) fn index(&self) -> Index {
         self.newest
     }
@@ -243,8 +243,8 @@ impl Checkpoints {
         }
     }
 
-    /// Records that the group's cluster version or machine version may have been raised. Until the next checkpoint, a
-    /// restart needs a binary that still supports the old versions.
+    /// Records that the group's cluster version or machine version may have been raised. The versions on disk are then
+    /// out of date until the next checkpoint, so a restart needs a binary that still supports the old versions.
     pub(crate) fn on_versions_raised(&mut self) {
         self.is_versioned = false;
         if let Some(writing) = &mut self.writing {
@@ -252,8 +252,8 @@ impl Checkpoints {
         }
     }
 
-    /// Records the checkpoint from which the replica was recovered at startup, or which it has installed. `newest` is
-    /// zero if the replica had no checkpoint at startup.
+    /// Records the checkpoint that the replica has just installed, or was recovered from at startup. `newest` is its
+    /// index, or zero if the replica had no checkpoint at startup.
     pub(crate) fn on_restored(&mut self, newest: Index, bytes: u64) {
         self.newest = newest;
         self.newest_bytes = bytes;
@@ -281,7 +281,7 @@ impl Group {
         self.checkpoints.incoming.is_some()
     }
 
-    /// Schedules the group's housekeeping task, which then proposes a checkpoint or asks the leader for one.
+    /// Requests a checkpoint although none is due, and schedules the group's housekeeping task to act on the request.
     pub(crate) fn request_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.checkpoints.is_checkpoint_requested = true;
         context.housekeeping.add(self.id());
@@ -303,8 +303,8 @@ impl Group {
         self.checkpoints.newest_bytes + self.kept.live_at_checkpoint().bytes()
     }
 
-    /// Ignores offers of a checkpoint for `STREAM_UNREADABLE_RETRY_NS`. Called after a failure that would recur with
-    /// the next checkpoint.
+    /// Ignores offers of a checkpoint for `STREAM_UNREADABLE_RETRY_NS`. Called after a failure that another stream
+    /// would only repeat.
     pub(crate) fn delay_refill<S: Environment>(&mut self, context: &ShardContext<S>) {
         self.checkpoints.refill_after_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS;
     }

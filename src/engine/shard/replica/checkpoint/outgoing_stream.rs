@@ -22,8 +22,8 @@ pub(super) struct OutgoingStream {
     pub(super) at: Position,
     /// The checkpoint, pinned so that the log does not free its chunks. `None` once the member has installed it.
     pub(super) checkpoint: Option<PinnedCheckpoint>,
-    /// The log entries that the machine keeps as part of the checkpoint's state (its *kept entries*). The leader
-    /// retains them until the stream ends.
+    /// The checkpoint's *kept entries*: log entries that are part of the state, but that the checkpoint only lists. The
+    /// leader retains them until the stream ends.
     pub(super) live: LiveSet,
     /// The number of the next chunk to send.
     next_chunk: u32,
@@ -31,17 +31,17 @@ pub(super) struct OutgoingStream {
     end: u32,
     /// Whether a chunk is being read from disk, or the stream is waiting for the rate limiter or for a free read slot.
     pub(super) is_waiting: bool,
-    /// Whether the chunk that is being read counts against the rate limit for members that catch up.
+    /// Whether the chunk that is being read counts against the rate limit for catch-up traffic.
     pub(super) is_paced: bool,
-    /// Whether the member has requested a chunk.
+    /// Whether the member has accepted the offer, by requesting a chunk.
     pub(super) is_accepted: bool,
-    /// The time at which the leader first pinned a checkpoint for this member. It carries over if a newer checkpoint
-    /// replaces that one.
+    /// The time at which the leader first pinned a checkpoint for this member. A stream that replaces this stream with
+    /// a newer checkpoint inherits the time.
     pub(super) begun_ns: u64,
     /// The time at which the checkpoint was last offered.
     offered_ns: Option<u64>,
-    /// The time of the member's latest request. A member that has all chunks sends empty requests until it has
-    /// installed them.
+    /// The time of the member's latest request. Once the member has all chunks, it sends empty requests as keep-alives
+    /// until it has installed the checkpoint.
     pub(super) asked_ns: u64,
     /// The highest value of `end` so far. An empty request resets it to the current `end`.
     furthest: u32,
@@ -51,7 +51,8 @@ pub(super) struct OutgoingStream {
     matched_ns: u64,
     /// The member's match index at `matched_ns`.
     match_index: Index,
-    /// The leader's commit index at the previous call of `note_progress`.
+    /// The leader's commit index at the previous call of `note_progress`. Before the first call it is the maximum
+    /// index, which no member can have reached.
     committed: Index,
     lag_trend: LagTrend,
 }
@@ -67,8 +68,9 @@ struct LagTrend {
 }
 
 impl LagTrend {
-    /// Takes a sample if one is due. Called when the member's match index advances. `was_silent` means that the member
-    /// had made no progress for a while, in which case the comparison starts afresh.
+    /// Samples the lag, if a sample is due, and compares it with the previous sample. Called when the member's match
+    /// index advances. `was_silent` means that the member had made no progress for a while. The sample is then taken at
+    /// once, and is not compared.
     fn compare(&mut self, lag_entries: u64, was_silent: bool, now_ns: u64) {
         let is_time = now_ns - self.compared_ns >= LAG_SAMPLE_NS;
         if was_silent || is_time {
@@ -133,15 +135,15 @@ impl OutgoingStream {
     /// Returns whether a newer checkpoint may replace the checkpoint of this stream. That is allowed in two cases:
     ///
     /// * The member has not requested any chunk.
-    /// * The member has stopped requesting, and the state has kept entries. The member does not lose the kept entries
-    ///   that it has already received, and a newer state may need less space.
+    /// * The member has stopped requesting, and the checkpoint has kept entries. Starting over is then cheap, because
+    ///   the member retains the kept entries that it has received. A newer state may also need less space.
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let has_broken_off = now_ns - self.asked_ns >= STREAM_NO_SPACE_TIMEOUT_NS;
         !self.is_accepted || (has_broken_off && self.live.count() > 0)
     }
 
-    /// Records the member's request for `count` chunks from `first` on. Requests are consecutive unless a message was
-    /// lost, in which case sending restarts at `first`.
+    /// Records the member's request for `count` chunks from `first` on. A request normally begins where the previous
+    /// request ended. If it does not, a message was lost, and sending restarts at `first`.
     pub(crate) fn on_request(&mut self, first: u32, count: u32, now_ns: u64) {
         if first != self.end {
             self.next_chunk = first;
@@ -169,14 +171,15 @@ impl OutgoingStream {
         Some(chunk_bytes * u64::from(self.next_chunk.min(pointer.chunks)))
     }
 
+    /// Records that chunk `number` was sent.
     pub(crate) fn on_sent(&mut self, number: u32) {
         if number == self.next_chunk {
             self.next_chunk += 1;
         }
     }
 
-    /// Records the member's match index and the leader's commit index. Returns whether the member has all entries that
-    /// were committed at the previous call.
+    /// Records the member's match index and the leader's commit index. Returns whether the member has caught up, which
+    /// means that it has all entries that were committed at the previous call.
     pub(crate) fn note_progress(
         &mut self,
         match_index: Index,
@@ -194,8 +197,8 @@ impl OutgoingStream {
         match_index >= before
     }
 
-    /// Returns whether the transfer has not advanced for `STREAM_TIMEOUT_NS`. For example, a member that has no disk
-    /// space for the checkpoint keeps restarting from the first chunk.
+    /// Returns whether the transfer has not advanced for `STREAM_TIMEOUT_NS`, even if requests still arrive. For
+    /// example, a member that has no disk space for the checkpoint keeps restarting from the first chunk.
     pub(super) fn is_stuck(&self, now_ns: u64) -> bool {
         self.checkpoint.is_some() && now_ns - self.advanced_ns > STREAM_TIMEOUT_NS
     }

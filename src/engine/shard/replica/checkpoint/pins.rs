@@ -4,19 +4,20 @@
 //! there is a newer one. A *pin* prevents that. It also retains the checkpoint's *live set*: the log entries that the
 //! state machine keeps as part of that state.
 //!
-//! Each pin belongs to one *run*, which is one execution of the operator's backup command.
+//! Each pin belongs to one *run*, which is one execution of the operator's backup command. A pin goes through these
+//! steps:
 //!
-//! ```text
-//!   reserved ──> `Checkpoint` entry is applied ──> checkpoint is written and pinned ──> downloaded ──> Release
-//! ```
+//! 1. The leader reserves the pin, and appends a `Checkpoint` entry.
+//! 2. When that entry is applied, the checkpoint is written. It is pinned together with the write of its final record,
+//!    the *pointer*, so no newer checkpoint can replace it in between.
+//! 3. The backup downloads the checkpoint, and releases the pin.
 //!
-//! The leader appends the checkpoint entry after it has received the backup's request, and the entry must be committed.
-//! So the state contains every command that any leader acknowledged before the request, and no command that could still
-//! be lost. The checkpoint is pinned as soon as its final record, the *pointer*, is written, so a newer checkpoint
-//! cannot replace it first.
+//! The checkpoint is taken at a committed entry that was appended after the backup's request arrived. So the state
+//! contains every command that any leader acknowledged before the request, and no command that could still be lost.
 //!
-//! A pin survives the loss of leadership. It ends early if the backup sends no more requests, if the log needs the
-//! pinned space, or if the replica is removed or quarantined.
+//! A pin survives the loss of leadership. It ends early if the backup sends no more requests, or if the log needs the
+//! pinned space. It also ends if the replica is removed or *set aside* (left on disk, but no longer taking part in its
+//! group).
 
 use crate::limits::{BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX, NOT_READY_RETRY_MS};
 use crate::shard::parts::{Environment, Requester};
@@ -48,6 +49,7 @@ pub(super) type PinKey = (GroupId, u64);
 #[derive(Debug, Default)]
 pub(crate) struct Pins(BTreeMap<PinKey, Pin>);
 
+/// A backup run's claim on one checkpoint of a group.
 #[derive(Debug)]
 pub(super) struct Pin {
     replica: ReplicaNumber,
@@ -61,14 +63,15 @@ pub(super) struct Pin {
 /// The checkpoint that a pin is reserved for.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PinTarget {
-    /// The first checkpoint after this position in the same term. The position was the end of the leader's log when the
-    /// backup's request arrived.
+    /// The first checkpoint that follows this position and has the same term. The position was the end of the leader's
+    /// log when the backup's request arrived.
     After(Position),
-    /// The checkpoint at exactly this position, at which the leader paused its appends for a point-in-time backup (see
-    /// `holds`).
+    /// The checkpoint at exactly this position. The leader paused its appends there for a point-in-time backup.
+    /// `HoldProof` tracks whether that pause lasted long enough (see `holds`).
     At(Position, HoldProof),
 }
 
+/// The checkpoint and live set that a pin retains, and their description for the backup.
 #[derive(Debug)]
 pub(super) struct PinnedData {
     pub(super) checkpoint: PinnedCheckpoint,
@@ -79,6 +82,7 @@ pub(super) struct PinnedData {
 }
 
 impl Pin {
+    /// Returns whether this pin is still empty, and the checkpoint at `at` is its target.
     fn awaits(&self, at: Position) -> bool {
         let is_target = match self.target {
             PinTarget::After(end) => at.term == end.term && at.index > end.index,
@@ -153,7 +157,7 @@ impl Pins {
     }
 }
 
-/// Removes the pins that have timed out, or whose replica was removed or quarantined. If disk space is short, also
+/// Removes the pins that have timed out, or whose replica was removed or set aside. If disk space is short, also
 /// removes the pins of checkpoints that are no longer their group's newest. Called periodically.
 pub(crate) fn expire_pins<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let is_short = context.log.space_level() > SpaceLevel::Free;
@@ -223,7 +227,8 @@ impl Group {
         if !self.can_take_checkpoint(u64::MAX) {
             return Err(NOT_READY);
         }
-        // The checkpoint would use up the disk reserve, which other groups need in order to free space.
+        // End the backup if the checkpoint does not fit even with the log's reserve of disk space. The attempt would
+        // use up that reserve, which other groups need in order to free space.
         if !self.can_take_checkpoint(context.log.bytes_left_with_reserve()) {
             context.unpin(key);
             return Ok(BackupAnswer::Ended(BackupAnswer::SHORT_OF_SPACE.to_owned()));
@@ -232,8 +237,10 @@ impl Group {
         Err(NOT_READY)
     }
 
-    /// Reserves a pin for this leader's next checkpoint. If the run already has a pin, restarts its timeout instead. A
-    /// `PinTarget::After` from an earlier term is then moved to the current end of the log.
+    /// Reserves a pin for the first checkpoint after the current end of the log.
+    ///
+    /// If the run already has a pin, only restarts its timeout. If that pin's `PinTarget::After` is from an earlier
+    /// term, the target also moves to the current end of the log.
     fn reserve_pin_after_log<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -281,6 +288,7 @@ impl Group {
         }
     }
 
+    /// Pins the group's newest checkpoint for `key`, provided that `state` describes that checkpoint.
     fn fill_pin<S: Environment>(
         &self,
         context: &mut ShardContext<S>,

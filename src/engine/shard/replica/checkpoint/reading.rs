@@ -27,10 +27,10 @@ pub(super) struct PinReader {
     is_reading: bool,
     /// The kept entries that the last read could not load, and that have yet to be requested from the other members.
     unreadable: Vec<EntryId>,
-    /// The lowest entry that the last read could not load, and the time at which the wait for that entry began.
+    /// The lowest entry that the last read could not load, and the time at which a read first failed on that entry.
     awaited: Option<(EntryId, u64)>,
-    /// Set once a copy of `awaited` has arrived: the log batch to wait for before the read is retried. The wait ends
-    /// when the batch is *covered*, which means that it is durable and a later durable batch records that fact.
+    /// The log batch that must be *covered* before the read is retried. A batch is covered when it is durable, and a
+    /// later durable batch records that fact. `None` until a copy of `awaited` has arrived from another member.
     relocated: Option<Sequence>,
 }
 
@@ -38,12 +38,13 @@ pub(super) struct PinReader {
 #[derive(Clone, Copy)]
 pub(super) enum BackupPiece {
     Chunk(u32),
-    /// As many kept entries as fit into one response. The checkpoint lists its kept entries by operation and index, and
-    /// the read starts after the given pair.
+    /// As many kept entries as fit into one response. The checkpoint sorts its kept entries by the state machine's
+    /// operation that they invoke, and then by index. The read starts after the given operation and index.
     Entries(OperationId, Index),
 }
 
 impl PinReader {
+    /// Records which kept entries a completed read could not load.
     fn on_entries_read(&mut self, unreadable: &[EntryId], now_ns: u64) {
         let first = unreadable.iter().min().copied();
         if self.awaited.map(|(id, _)| id) != first {
@@ -54,8 +55,11 @@ impl PinReader {
 }
 
 impl Group {
-    /// Starts to read `piece` from disk, and returns `None`. If the pin is gone, or an unreadable entry could not be
-    /// fetched in time, returns a response that ends the backup run.
+    /// Starts to read `piece` from disk. Returns `Ok(None)` if the read has started, in which case `on_read_for_backup`
+    /// responds later.
+    ///
+    /// Returns a response that ends the backup run if the pin is gone, or if an unreadable entry could not be fetched
+    /// in time. Fails with `NOT_READY` if the backup should retry.
     pub(super) fn read_pinned<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -98,6 +102,7 @@ impl Group {
     }
 }
 
+/// Spawns the disk read of `piece`. Its result reaches the shard as a `ColdResult::BackupRead`.
 fn begin_read<S: Environment>(
     context: &mut ShardContext<S>,
     key: PinKey,
@@ -139,8 +144,10 @@ fn begin_read<S: Environment>(
     Ok(())
 }
 
-/// Sends the result of a background read to the backup. Damage that the read has found is reported for repair, as with
-/// any other read.
+/// Sends the backup the result of a background task, which has read a piece or queried the free disk space. If a read
+/// has found damage, reports the damage for repair.
+///
+/// Chunk 0 begins with a header, which is not sent.
 pub(crate) fn on_read_for_backup<S: Environment>(
     context: &mut ShardContext<S>,
     key: PinKey,

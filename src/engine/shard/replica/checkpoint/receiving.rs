@@ -48,13 +48,14 @@ impl Group {
         }
     }
 
-    /// Returns whether this replica should install the checkpoint at `at`. It normally should if its log lacks that
-    /// entry. If its log has the entry, the checkpoint is only useful if the machine has stopped, and the checkpoint
-    /// includes the entry that stopped it.
+    /// Returns whether this replica should install the checkpoint at `at`.
+    ///
+    /// If the log lacks the entry at `at`, the checkpoint is normally needed. If the log has that entry, the checkpoint
+    /// only helps a machine that has stopped at or before `at`.
     fn can_use_state_at(&self, at: Position) -> bool {
         let stopped = self.machine.state.stopped();
-        // If this binary does not support the machine, another state would not help. The exception is a new replica,
-        // whose machine may only be waiting for its first state.
+        // If this binary does not support the machine, another state would not help. A new replica is an exception,
+        // because its machine may only be waiting for its first state.
         let is_refused = self.machine.state.is_unsupported_by_binary() && !self.awaits_state();
         let is_refused = is_refused || self.has_mixed_histories();
         match self.replica.refill_mode_at(at) {
@@ -70,14 +71,16 @@ impl Group {
         }
     }
 
-    /// Returns whether this replica needs a checkpoint to get started. It does if it has applied nothing, and was
-    /// created without the information that replaying the log from its first entry requires.
+    /// Returns whether this replica needs a checkpoint to get started. That is the case if it has applied nothing, and
+    /// cannot replay the log from the first entry because it was created without the necessary information.
     fn awaits_state(&self) -> bool {
         let own = self.replica.number();
         let has_all = self.identity.description().can_replay_from_start(own);
         self.machine.host.applied_index() == Index::ZERO && !has_all
     }
 
+    /// Handles the leader's offer of the checkpoint at `at`. Starts or resumes a stream, if this replica can use the
+    /// checkpoint and has space for it.
     fn on_offer<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -86,7 +89,8 @@ impl Group {
         offer: StreamOffer,
     ) {
         // Older binaries must not open a log that contains a received checkpoint. So wait until the node's on-disk
-        // format has been raised, which locks them out.
+        // format version has been raised, which locks those binaries out. `Rules::HEALING` is the version that is
+        // required.
         if !context.format.request(Rules::HEALING) {
             return;
         }
@@ -154,8 +158,8 @@ impl Group {
         bytes: u64,
     ) -> bool {
         let is_short = memory_left_for_states(context.log.disk(), self.id()) / 2 <= bytes;
-        // Disk space is short. Keep the machine, or let it load, because only a running machine can take the checkpoint
-        // that frees space for the chunks.
+        // When disk space is short, do not unload the machine, and do not prevent it from loading. The chunks need
+        // space, and only a running machine can take a checkpoint to free some.
         if context.log.space_level() > SpaceLevel::Free {
             if self.machine.state.is_running() {
                 return !is_short;
@@ -190,12 +194,13 @@ impl Group {
 
     /// Returns whether the log is full, and an incoming state of `bytes` bytes may use the log's reserve of disk space.
     ///
-    /// A full log accepts no entries, so in two cases only a newer state can free space:
+    /// A full log accepts no entries. In two cases, the replica can then only free space by installing a newer state:
     ///
     /// * The machine keeps many log entries as part of its state. Without new entries, the replica cannot learn that
-    ///   the old ones are no longer needed. The reserve may be used if they exceed `bytes` by more than a log segment.
-    /// * The replica cannot apply its entries, and so cannot discard them. Either its machine is unloaded, or it does
-    ///   not know that they are committed. The reserve may be used if the incoming state fits into half a segment.
+    ///   the kept entries are obsolete. The reserve may be used if the kept entries are larger than the incoming state
+    ///   by more than a log segment.
+    /// * The replica cannot apply its entries, and so cannot discard them. Either its machine is unloaded, or the
+    ///   entries are not known to be committed. The reserve may be used if the incoming state fits into half a segment.
     pub(super) fn may_use_reserve_for<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -283,7 +288,7 @@ impl Group {
             return;
         };
         if incoming.source != StreamSource::Leader && self.replica.leader().is_some() {
-            // An operator is restoring this replica, but the group already has a leader. So another member was
+            // Abandon the restore from a backup, because the group already has a leader. Another member must have been
             // restored, and may have advanced beyond the backup.
             return self.drop_incoming(context);
         }
@@ -407,9 +412,9 @@ impl Group {
             reason,
         ));
         self.checkpoints.unusable_reason = Some(reason.into());
-        // Ignore the leader's offers for a while, unless the current stream is from an operator. A damaged backup does
-        // not imply that a leader's checkpoint is unusable too. If `try_install` has already removed the stream, its
-        // source is unknown here, and the offers are ignored.
+        // Ignore the leader's offers for a while, unless the unusable state is known to come from an operator's backup.
+        // A damaged backup says nothing about the leader's checkpoint. `incoming` is `None` if the caller is
+        // `try_install`.
         let incoming = self.checkpoints.incoming.as_ref();
         if incoming.is_none_or(|it| it.source == StreamSource::Leader) {
             self.delay_refill(context);
@@ -417,7 +422,8 @@ impl Group {
     }
 
     /// Removes and returns the incoming stream and its decoded state, if the state is ready to be installed. Drops the
-    /// stream if its checkpoint is no longer useful.
+    /// stream if its checkpoint is no longer useful. If log entries that the state refers to must be fetched first,
+    /// schedules that fetch.
     pub(super) fn take_decoded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -19,16 +19,16 @@ use crate::storage::SpaceLevel;
 use margay_raft::Position;
 use margay_types::{GroupId, Index, Rules};
 
-/// Classifies how much log a replica retains for members that are behind.
+/// Classifies the amount of log that a replica retains for members that are behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lag {
-    /// The entries are within the normal allowance, which grows with the size of the state.
+    /// The retained log is within the normal allowance, which grows with the size of the state.
     Normal,
-    /// The entries exceed the normal allowance. They are retained only for a member that is receiving a checkpoint, or
-    /// catching up after one.
+    /// The retained log exceeds the normal allowance. It is now only retained for a member that is receiving a
+    /// checkpoint, or catching up after one.
     Long,
-    /// The entries exceed `LAG_STREAMED_FACTOR` times the normal allowance. Even a member that has just received a
-    /// checkpoint loses them, unless its lag is shrinking.
+    /// The retained log exceeds `LAG_STREAMED_FACTOR` times the normal allowance. The leader now also gives up on a
+    /// member that has installed a checkpoint, if that member's lag is not shrinking.
     TooLong,
 }
 
@@ -50,8 +50,8 @@ impl Group {
             true => covered,
             false => stable,
         };
-        // The members that the group waits for have the entries up to `stable` on disk. But a new member that is still
-        // receiving a checkpoint may need even those entries.
+        // A member that was added recently may lack entries even below `stable`. Retain those that it needs while it
+        // receives a checkpoint, or catches up after one.
         let streamed = self.oldest_streamed_index().unwrap_or(covered);
         let to = covered.min(waited_for).min(streamed);
         let to = to.min(self.machine.host.applied_index());
@@ -67,11 +67,12 @@ impl Group {
         }
     }
 
-    /// Returns whether this replica should release entries although some members lack them. From the cluster version
-    /// `Rules::HEALING` on, it should in two cases:
+    /// Returns whether this replica should release entries although some members lack them. It should in two cases:
     ///
-    /// * The entries exceed the normal allowance.
-    /// * The entries occupy log segments, and either disk space is short or the group uses a damaged segment.
+    /// * The entries that are retained for those members exceed the normal allowance.
+    /// * Those entries occupy at least one log segment, and disk space is short or the group uses a damaged segment.
+    ///
+    /// Always returns `false` while the cluster version is older than `Rules::HEALING`.
     fn stops_waiting_for_members<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if context.versions.rules() < Rules::HEALING {
             return false;
@@ -87,6 +88,8 @@ impl Group {
 
 /// Flags and returns the groups that should take a checkpoint to free disk space. Each group acts on the flag in its
 /// next housekeeping run.
+///
+/// `has_tombstone` returns whether a group has a *tombstone*: a record that this node's replica of it was removed.
 pub(crate) fn mark_segment_holders<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -106,8 +109,12 @@ pub(crate) fn mark_segment_holders<S: Environment>(
 
 /// Returns the groups that prevent log segments from being freed and should take a checkpoint, ordered by id.
 ///
-/// While the log has space, a group qualifies only if its checkpoint is no larger than all entries in the log. If space
-/// is short, or the group uses a damaged segment, the checkpoint must instead fit into the remaining space.
+/// While the log has space, a group qualifies only if its checkpoint is no larger than the total size of the log's
+/// entries. If space is short, or the group uses a damaged segment, the checkpoint must instead fit into the remaining
+/// space.
+///
+/// The closure gives the log each group's applied index. Zero stands for a group that cannot take a checkpoint. A
+/// removed replica has no applied index, so it reports 1 if it has a tombstone.
 fn segment_holders<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -153,8 +160,9 @@ impl Checkpoints {
         held: usize,
     ) -> Lag {
         let segment_bytes = context.log.segment_bytes();
-        // Count only a fraction of the entries that the machine keeps as part of its state. A lagging member already
-        // has most of them, but after installing a checkpoint, it must pass them all to its machine again.
+        // The allowance grows with the cost of sending the state instead. Log entries that the machine keeps as part of
+        // its state count only in part, because a lagging member already has most of them. They still have a cost:
+        // after installing a checkpoint, the member must pass them all to its machine again.
         let kept_bytes = kept.live_at_checkpoint().bytes() / LAG_KEPT_DIVISOR;
         let state = (self.newest_bytes * LAG_CHECKPOINT_FACTOR + kept_bytes) / segment_bytes;
         let usual = LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state).unwrap_or(usize::MAX));

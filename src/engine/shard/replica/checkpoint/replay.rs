@@ -22,8 +22,8 @@ pub struct StoredReplica {
 }
 
 impl StoredReplica {
-    /// Decodes the header of `checkpoint`, or `created` if there is no checkpoint. Returns `None` if the replica was
-    /// removed from its group, and so has no data.
+    /// Creates the starting point from the header of `checkpoint`. If there is no checkpoint, uses the creation record
+    /// `created` instead. Returns `None` if the replica was removed from its group, and so has no data.
     pub fn of(
         group: GroupId,
         created: Option<CreatedRecord>,
@@ -47,8 +47,8 @@ impl StoredReplica {
         &self.base.created.machine
     }
 
-    /// Returns the identity of the group's creation: the index of the creating entry in the log of the metadata group,
-    /// and a stamp. The stamp distinguishes groups that were given the same id.
+    /// Identifies the creation of the group. Returns the index of the entry that created the group, in the log of the
+    /// cluster's metadata group. Also returns a `Stamp`, which distinguishes groups that were given the same id.
     pub fn origin(&self) -> (Index, Stamp) {
         self.base.description.origin()
     }
@@ -66,7 +66,7 @@ impl StoredReplica {
         ))
     }
 
-    /// Creates the replica's state machine, either from the checkpoint or in its initial state.
+    /// Starts a replay: creates the replica's state machine, either from the checkpoint or in its initial state.
     pub fn replay(&self, registry: &Registry) -> Result<Replay, HostError> {
         let description = &self.base.description;
         let mut host = match self.state() {
@@ -102,8 +102,8 @@ impl Replay {
         &self.history
     }
 
-    /// Gives the machine the next kept entry that it needs. Kept entries are log entries that are part of the machine's
-    /// state, and that a checkpoint lists but does not contain.
+    /// Gives the machine `record`, which must be the next *kept entry* that it needs. Kept entries are log entries that
+    /// are part of the machine's state. A checkpoint only lists them, so the machine must be given them again.
     pub fn reinstate(&mut self, record: &RecordView<'_>) -> Result<(), Stopped> {
         match keeping_entry(record) {
             Ok(entry) => self.host.reinstate(&entry),
@@ -111,8 +111,9 @@ impl Replay {
         }
     }
 
-    /// Looks ahead for a skip entry, by which an operator makes the machine omit a callback of an earlier entry. If
-    /// `record` is such an entry, notifies the host. Call this for all entries before applying any of them.
+    /// Notifies the host in advance if `record` is a *skip entry*. With a skip entry, an operator makes the machine
+    /// omit a callback of an earlier entry. The host must know that before it reaches the earlier entry, so call this
+    /// for all entries before applying any of them.
     pub fn preview(&mut self, record: &RecordView<'_>) {
         let input = record
             .entry()

@@ -1,8 +1,8 @@
 //! Decides when a group takes a checkpoint (a snapshot of its state).
 //!
-//! The leader proposes a `Checkpoint` entry, either for its own reasons or because a follower has asked. Each replica
-//! starts to write a checkpoint when it applies that entry. A replica that needs to free space, but cannot get such an
-//! entry, takes a checkpoint by itself.
+//! The leader proposes a `Checkpoint` entry, either for its own reasons or because a follower has asked. A replica
+//! starts to write a checkpoint when it applies that entry, unless it is already writing or receiving one. A replica
+//! that needs to free space, but cannot get such an entry, takes a checkpoint by itself.
 
 use crate::limits::{CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX};
 use crate::shard::parts::Environment;
@@ -13,19 +13,20 @@ use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 
 impl Group {
     /// Returns whether a checkpoint is needed to record the group's current machine version and cluster version
-    /// (`Rules`). Without it, a restart would begin with older versions, or with those of whichever binary runs then.
+    /// (`Rules`) on disk. Without that record, a restart would use older versions, or the versions of the restarted
+    /// binary.
     pub(crate) fn needs_versioned_checkpoint(&self) -> bool {
         self.machine.host.rules() > Rules::FIRST
             && !self.checkpoints.is_versioned
             && self.id() != GroupId::SYSTEM
     }
 
-    /// Returns whether a leader should propose a checkpoint. It should if none is being written, and one of these
-    /// holds:
+    /// Returns whether a leader should propose a checkpoint. It should if no checkpoint is being written, and any of
+    /// these conditions is met:
     ///
     /// * The log has grown enough, or the state has shrunk.
     /// * The machine has applied an operator's instruction to skip a failing callback.
-    /// * The versions must be recorded.
+    /// * `needs_versioned_checkpoint` is true.
     /// * `holds_space` is set, typically because this group prevents a log from freeing space. A checkpoint then helps
     ///   even without new entries, because the old checkpoint itself may occupy the space.
     pub(crate) fn wants_checkpoint(&self, holds_space: bool) -> bool {
@@ -41,10 +42,12 @@ impl Group {
 
     /// Sets whether this follower asks its leader for a checkpoint. It asks in two cases:
     ///
-    /// * `holds_space` is set, and the follower is able to take a checkpoint: it is up to date, its machine is running,
-    ///   and it is not writing a checkpoint already. `holds_space` typically means that this group prevents the local
-    ///   log from freeing space. The leader cannot know that, because its own log may have plenty of space.
+    /// * `holds_space` is set, and the follower could take a checkpoint now. For that, it must be up to date, have a
+    ///   running machine, and not be writing a checkpoint already.
     /// * The follower's machine has stopped, and it needs a checkpoint that includes the entry that stopped it.
+    ///
+    /// `holds_space` is typically set because this group prevents the local log from freeing space. The follower has to
+    /// ask, because the leader's own log may have plenty of space.
     pub(super) fn update_checkpoint_request(&mut self, holds_space: bool) {
         let is_current = self.machine.host.applied_index() == self.replica.commit_index()
             && !self.is_rebuilding();
@@ -55,12 +58,12 @@ impl Group {
         self.replica.set_wants_checkpoint(is_wanted);
     }
 
-    /// Takes a checkpoint without a `Checkpoint` entry, if waiting for such an entry would not work. Called when this
-    /// group prevents the log from freeing space. There are two cases:
+    /// Takes a checkpoint without a `Checkpoint` entry, if waiting for such an entry would not work. Called when a
+    /// checkpoint was requested, typically to free log space. Waiting does not work in two cases:
     ///
-    /// * The log is full. It could not store the entry, but it has a reserve for the checkpoint itself.
-    /// * The group uses a damaged log segment, and the entry would be delayed by an election, a leadership transfer or
-    ///   another entry that the leader must apply first.
+    /// * The log is full. It has no space for the entry, but it has a reserve for the checkpoint itself.
+    /// * The group uses a damaged log segment, and the entry would be delayed. The causes of a delay are an election, a
+    ///   leadership transfer, and another entry that the leader must apply first.
     pub(super) fn force_local_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let applied = self.machine.host.applied_index();
         let waits = self.as_leader().is_some_and(|leader| {
@@ -86,8 +89,8 @@ impl Group {
         }
     }
 
-    /// Starts a checkpoint after a `Checkpoint` entry was applied. This satisfies all requests so far, and a member
-    /// that needs another checkpoint asks again.
+    /// Called when a `Checkpoint` entry was applied. Starts the checkpoint, and clears the pending requests for one. A
+    /// member that still needs a checkpoint afterwards asks again.
     pub(crate) fn on_checkpoint_entry<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -102,10 +105,11 @@ impl Group {
     }
 
     /// Returns whether a checkpoint that would only free space should be postponed, because the machine has overdue
-    /// timers. The first postponement starts a time limit.
+    /// timers. The postponement lasts at most `CHECKPOINT_DELAY_NS_MAX`, and only while the log has space to grow.
     ///
-    /// The checkpoint would write data that the timers are about to delete. Also, the state is copy-on-write during a
-    /// checkpoint, so each timer would have to copy the part that it changes, just when the CPU core is busiest.
+    /// The checkpoint would write data that the timers are about to delete. It would also slow the timers down when the
+    /// CPU core is busiest: the state is copy-on-write during a checkpoint, so each timer must copy the part that it
+    /// changes.
     pub(super) fn delay_checkpoint<S: Environment>(&mut self, context: &ShardContext<S>) -> bool {
         let now = self.machine.host.log_time();
         let has_backlog = self.machine.host.tick_due().is_some_and(|due| due <= now);
@@ -125,8 +129,11 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Appends a `Checkpoint` entry. Does nothing if the machine is not running, has applied no entry of this term, or
-    /// has yet to apply an earlier housekeeping entry (an entry that the leader appended on its own initiative).
+    /// Appends a `Checkpoint` entry. Does nothing in these cases:
+    ///
+    /// * The machine is not running, or has applied no entry of this term.
+    /// * An earlier *housekeeping entry* is still unapplied. That is an entry that the leader appended on its own
+    ///   initiative.
     pub(super) fn propose_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.has_pending_housekeeping()
             && self.has_applied_own_term()
@@ -136,13 +143,14 @@ impl Leader<'_> {
         }
     }
 
-    /// Handles a member's request for a checkpoint, which it sent in its response to heartbeat round `round`. Ignores
-    /// the request if the member has yet to benefit from the newest checkpoint:
+    /// Handles a member's request for a checkpoint. The request came with the member's response to heartbeat round
+    /// `round`. It is ignored if a checkpoint is already on its way to the member:
     ///
-    /// * A member with a running machine may not have received or applied the newest `Checkpoint` entry. It cannot know
-    ///   that, and a further entry would not reach it any sooner.
-    /// * A member whose machine is not running keeps asking until it is offered the newest checkpoint. That checkpoint
-    ///   may still be in progress, or its offer may be delayed until the voters have confirmed the leader's state.
+    /// * The member's machine is running, and the member may not have applied the newest `Checkpoint` entry when it
+    ///   asked. A further entry would not reach it any sooner.
+    /// * The member's machine is not running, and the member has yet to be offered the newest checkpoint. Either that
+    ///   checkpoint is unfinished, or the offer is delayed, for example until the voters have confirmed the leader's
+    ///   state.
     pub(crate) fn on_checkpoint_wanted<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

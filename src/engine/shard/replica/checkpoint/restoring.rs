@@ -8,9 +8,9 @@
 //! 3. When the leader has applied an entry of its own term, it reports `Ready`.
 //! 4. When all groups of the keyspace are ready, the operator opens them.
 //!
-//! The group is created with a *seed*, which names the expected state by its hash. So all members that are restored get
-//! the same state, which counts as a committed prefix of the log. It is therefore harmless to restore several members,
-//! or a member that is far behind the others.
+//! The group is created with a *seed*, which contains the hash of the expected state. Each request must name that hash,
+//! so all restored members get the same state. The state counts as a committed prefix of the log. It is therefore
+//! harmless if the operator restores several members, or restores a member after the others have moved on.
 
 use crate::codes::Code;
 use crate::limits::{NO_SPACE_RETRY_MS, NOT_READY_RETRY_MS};
@@ -62,8 +62,8 @@ impl Group {
             RestoreAction::Entries(records) if stage == RestoreStage::WantsEntries => {
                 let stored = self.store_restored_entries(context, records.bytes());
                 if stored == Err(Refusal::BadRequest) {
-                    // The received state's list of kept entries (log entries that are part of the state) may itself be
-                    // corrupt. A retry would then fail in the same way, so start over.
+                    // Start over, because a retry might fail in the same way. The entries were checked against a list
+                    // in the received state, and that list may itself be corrupt.
                     self.drop_incoming(context);
                 }
                 stored?;
@@ -87,8 +87,8 @@ impl Group {
         Ok(self.restore_stage())
     }
 
-    /// If the group was restored from a backup, tells the Raft core and the newly created state machine so. Does
-    /// nothing for other groups.
+    /// Prepares a group that has a seed, and does nothing for other groups. Tells the Raft core that the log begins
+    /// with a snapshot. Tells the newly created state machine that it is closed until an entry opens it.
     pub(crate) fn apply_seed(&mut self) {
         if let Some(seed) = self.identity.description().seed() {
             self.replica.begin_with_snapshot();
@@ -132,6 +132,8 @@ impl Group {
         })
     }
 
+    /// Returns how far the restore has progressed on this replica. `Reading` means that the chunks are being made
+    /// durable or decoded. `Filled` means that the replica needs no more data from the operator.
     fn restore_stage(&self) -> RestoreStage {
         if !self.replica.lacks_first_snapshot() {
             return match self.machine.state.stopped() {
@@ -193,7 +195,7 @@ impl Group {
         self.step(context, |core, effects| {
             core.expect_first_snapshot(at, effects)
         });
-        // The two hashes are filled in once the whole state has arrived.
+        // The two hashes, `hash` and `effect_chain`, are filled in once the whole state has arrived.
         let offer = StreamOffer {
             chunks: chunks.saturating_add(1),
             bytes: bytes.saturating_add(preamble.len() as u64),
@@ -210,6 +212,7 @@ impl Group {
             .inspect_err(|_| self.drop_incoming(context))
     }
 
+    /// Writes the next chunk to the log. Fails with `NOT_READY` if `on_chunk` did not store it.
     fn store_restored_chunk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -230,6 +233,8 @@ impl Group {
             .ok_or(NOT_READY)
     }
 
+    /// Writes log entries from the backup to the log. These are entries that the state refers to, but does not contain.
+    /// Fails with `BadRequest` if a record is malformed, or the state does not list it.
     fn store_restored_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -268,7 +273,7 @@ impl Group {
     fn end_restore<S: Environment>(&mut self, context: &mut ShardContext<S>, hash: u128) {
         if let Some(incoming) = &mut self.checkpoints.incoming {
             if !incoming.matches_upload(hash) {
-                // An earlier attempt has left a chunk that it had read incorrectly from the backup.
+                // A stored chunk is wrong, for example because an earlier attempt misread the backup. Start over.
                 return self.drop_incoming(context);
             }
             incoming.source = StreamSource::OperatorDone;
@@ -279,9 +284,11 @@ impl Group {
         self.try_install(context);
     }
 
-    /// Refuses the request if disk space or memory is short, because a restore must not take the reserve that other
-    /// groups need in order to free space. If the shortage persists, `run_incoming` discards the received chunks, so
-    /// that the other groups can write again.
+    /// Refuses the request if disk space or memory is short. A restore must not take the reserve that other groups need
+    /// in order to free space.
+    ///
+    /// Also records when the shortage began. If it persists, `run_incoming` discards the received chunks, so that the
+    /// other groups can write again.
     fn require_space<S: Environment>(&mut self, context: &ShardContext<S>) -> Result<(), Refusal> {
         let has_space = context.log.space_level() == SpaceLevel::Free && !context.memory.is_full();
         if let Some(incoming) = &mut self.checkpoints.incoming {
@@ -293,12 +300,14 @@ impl Group {
         })
     }
 
+    /// Appends the settings entry that opens the group to clients. Does nothing if the leader cannot append it yet.
     fn open_restored_group<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
     ) -> Result<(), Refusal> {
-        // An entry that the leader appended earlier may also change the settings. Wait until it is applied, because the
-        // settings that open the group would otherwise undo that change.
+        // `may_maintain` is false while an entry that the leader appended on its own initiative is unapplied. Such an
+        // entry may change the settings. The opening entry is built from the current settings, so it would undo that
+        // change.
         if self.may_maintain() && context.format.request(Rules::RESTORING) {
             let settings = self
                 .machine

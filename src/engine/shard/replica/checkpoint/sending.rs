@@ -1,11 +1,12 @@
 //! Sends the leader's checkpoint (a snapshot) to the members that need it. Such a transfer is called a *stream*.
 //!
-//! A member needs the checkpoint if the leader has discarded the entries that it needs next, or if its state machine
-//! has stopped. The leader offers the checkpoint, and sends the chunks that the member requests. It pins the checkpoint
-//! and retains the log after it, so that the member can catch up afterwards.
+//! A member needs the checkpoint if the leader has discarded the member's next entries, or if the member's state
+//! machine has stopped. The leader offers the checkpoint, and sends the chunks that the member requests. Meanwhile it
+//! *pins* the checkpoint, which prevents the log from freeing it. It also retains the entries after the checkpoint, so
+//! that the member can catch up afterwards.
 //!
-//! Chunks share a rate limit with the entries for followers that are far behind, so that neither takes too much disk
-//! bandwidth from other work.
+//! The *pacer* is a rate limiter that keeps catch-up traffic from taking too much disk bandwidth. It covers both the
+//! chunks and the entries that are read for followers that are far behind.
 
 use crate::limits::STATE_CONFIRMATION_TIMEOUT_NS;
 use crate::shard::parts::Environment;
@@ -60,7 +61,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Schedules the group's housekeeping, which offers the checkpoint, if `member` is known to need it.
+    /// Schedules the group's housekeeping task if `member` is known to need a checkpoint. That task sends the offer.
     pub(crate) fn schedule_offer_if_needed<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -142,8 +143,11 @@ impl Leader<'_> {
         }
     }
 
-    /// Offers a checkpoint to the member `to`, if an offer is due. Starts a stream with the newest checkpoint, unless
-    /// the member has a stream that must continue, or is in a backoff.
+    /// Offers a checkpoint to the member `to`, if an offer is due.
+    ///
+    /// If the member has no stream and is not in a backoff, starts a stream with the newest checkpoint. A stream with
+    /// an older checkpoint is ended first, if it is replaceable. The offer waits until the voters have confirmed the
+    /// checkpoint's state, or the confirmation is overdue.
     fn offer_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -274,8 +278,9 @@ impl Leader<'_> {
         // request.
         let is_reached = self.routing().route_for_append(context, to).is_some();
         let group = self.id();
-        // The retained log grows while the stream lasts. So bypass the rate limit if disk space is short, or if that
-        // log is already long. Also bypass it if the group cannot commit until a voter has its checkpoint.
+        // Bypass the rate limit in three cases. Disk space is short, or the log that is retained for lagging members is
+        // already long: both get worse while the stream lasts. Or the group cannot commit until a voter has its
+        // checkpoint.
         let is_urgent = context.log.space_level() > SpaceLevel::Free
             || self.lag(context) > Lag::Normal
             || lacks_replicating_quorum(&self.replica);
@@ -316,6 +321,7 @@ impl Leader<'_> {
     }
 
     /// Sends a chunk that was read from disk, if the member still wants it, and continues with the next chunk.
+    /// `loaded.last` is the index of the checkpoint that the chunk belongs to.
     fn send_chunk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -341,9 +347,11 @@ impl Leader<'_> {
     }
 }
 
-/// Returns whether this replica is the leader, and the voters that can acknowledge entries are not a majority. Voters
-/// that need a checkpoint, are silent, or are fenced (excluded from quorums after a data loss) do not count. Nothing
-/// can be committed in this situation, so a stream to a voter is urgent.
+/// Returns whether this replica is the leader, and too few voters can acknowledge entries to form a majority. Nothing
+/// can be committed then, so a stream to a voter is urgent.
+///
+/// A voter does not count if it needs a checkpoint, is silent, or is *fenced* (excluded from quorums after a data
+/// loss).
 pub(crate) fn lacks_replicating_quorum(replica: &Replica) -> bool {
     let takes_entries = |voter: &&Member| {
         let progress = replica.progress().find(|it| it.number == voter.number);
@@ -361,14 +369,17 @@ pub(crate) fn lacks_replicating_quorum(replica: &Replica) -> bool {
     replica.is_leader() && (is_short(&members.voters) || is_short(&members.outgoing_voters))
 }
 
-/// Returns whether a member needs a checkpoint, because the log lacks its next entries or it has reported that its
-/// machine is not applying.
+/// Returns whether a member needs a checkpoint. It does if the leader's log lacks its next entries, or if it has
+/// reported that its machine is not applying entries. `sticky_ticks` serves as a sign that the member has reported at
+/// all.
 fn needs_state(member: &MemberProgress) -> bool {
     member.mode == ReplicationMode::Stream || (!member.applies && member.sticky_ticks.is_some())
 }
 
-/// Records the member's progress, and returns whether its stream should end. Unpins the checkpoint once the member has
-/// installed it. The stream continues after that, to retain the log until the member has nearly caught up.
+/// Records the member's progress, and returns whether its stream should end.
+///
+/// Unpins the checkpoint once the member has installed it. The stream itself lasts longer, so that the log is retained
+/// until the member has nearly caught up.
 fn update_and_check_end<S: Environment>(
     stream: &mut OutgoingStream,
     member: &MemberProgress,

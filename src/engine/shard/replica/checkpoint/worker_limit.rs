@@ -1,7 +1,7 @@
-//! Limits the number of threads that encode or decode large states for a shard.
+//! Limits the number of *workers*: the threads that encode or decode large checkpoints (snapshots of a state machine).
 //!
-//! Each such thread occupies a processor for seconds. A shard has one `WorkerLimit` for its encoders, and another for
-//! its decoders.
+//! Each worker can occupy a processor for seconds. A shard (the event loop of one core) has one `WorkerLimit` for its
+//! encoders, and another for its decoders.
 
 use crate::storage::Disk;
 use std::cell::Cell;
@@ -9,20 +9,20 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The default pause between two chunks of a checkpoint that is not urgent. It limits the checkpoint to about 40 MB/s,
-/// to leave disk bandwidth for client requests. `WorkerLimit::acquire` also uses it as its base polling interval.
+/// The default pause between writing two chunks of a checkpoint that is not urgent. It limits the checkpoint to about
+/// 40 MB/s, to leave disk bandwidth for client requests. `WorkerLimit::acquire` reuses it as a polling interval.
 pub(super) const CHUNK_PAUSE: Duration = Duration::from_millis(6);
 
 /// The maximum number of workers that run at once under one `WorkerLimit`.
 const WORKERS_MAX: usize = 1;
 
-/// A semaphore for the tasks of one shard. Holds the number of running workers, and the number of waiting workers.
+/// A semaphore for the tasks of one shard. The tuple holds the numbers of running and of waiting workers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WorkerLimit(Rc<Cell<(usize, usize)>>);
 
 impl WorkerLimit {
-    /// Waits until fewer than `WORKERS_MAX` workers are running, and counts the caller as running until it calls
-    /// `release`.
+    /// Waits until fewer than `WORKERS_MAX` workers are running, and then counts one more. The caller must call
+    /// `release` when its worker has finished. `disk` is used only as a timer.
     pub(crate) async fn acquire<D: Disk>(&self, disk: &D) -> io::Result<()> {
         let (running, waiting) = self.0.get();
         self.0.set((running, waiting + 1));

@@ -1,24 +1,23 @@
 //! Writes a checkpoint (a snapshot of a group's state) into the log, so that earlier entries can be discarded.
 //!
-//! A state can be large, and the group must keep serving while it is written. So the state is frozen, encoded (see
-//! `encoding`), and written one chunk per iteration of the shard's event loop. A *pointer* record completes the
-//! checkpoint. Once a later write confirms that the pointer is durable, `release` may discard the entries up to the
-//! checkpoint's index.
+//! A state can be large, and the group must keep serving while it is written. A checkpoint therefore takes these steps:
 //!
-//! ```text
-//!   `Checkpoint` entry is applied ─> state is frozen ─> encoded ─> chunks 0 .. n-1 ─> pointer ─> release
-//! ```
+//! 1. The state is frozen, usually because a `Checkpoint` entry was applied.
+//! 2. An encoder (see `encoding`) turns it into *pieces*: chunks of bytes, followed by an end marker.
+//! 3. The chunks are appended to the log, one per iteration of the shard's event loop.
+//! 4. A *pointer* record completes the checkpoint.
+//! 5. Once a later write confirms that the pointer is durable, the entries up to the checkpoint may be discarded.
 //!
-//! The chunks contain the record of the group's creation, its configuration, and the state of the machine and its host
-//! (sessions, timers and so on). The log entries that the machine keeps as part of its state, its *kept entries*, are
-//! listed but not copied.
+//! The chunks contain the record of the group's creation, its configuration, and the state of the machine and of its
+//! *host*. The host runs the machine, and manages its sessions and timers. A machine may retain log entries as part of
+//! its state. These *kept entries* are listed in the checkpoint, but not copied into it.
 //!
-//! Replicas normally take checkpoints at the same indexes, because a log entry triggers them. But a replica that is
-//! still writing or receiving a checkpoint skips the new one. And a replica that cannot wait for such an entry, for
-//! example because its log is full, takes a checkpoint by itself.
+//! Replicas normally take checkpoints at the same indexes, because a log entry triggers them. There are two exceptions:
+//! * A replica that is still writing or receiving a checkpoint skips the new one.
+//! * A replica that cannot wait for such an entry, for example because its log is full, takes a checkpoint by itself.
 //!
-//! **A large state** is written slowly, to leave disk bandwidth for other groups. It speeds up if its own group appends
-//! quickly, so that it completes before the next checkpoint is due.
+//! A large state is written slowly, to leave disk bandwidth for other groups. Writing speeds up if, for example, the
+//! group's log grows quickly, so that the checkpoint completes before the next one is due.
 
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_TRIGGER_BYTES};
 use crate::shard::parts::Environment;
@@ -60,15 +59,16 @@ pub(super) struct CheckpointWrite {
     chunks_written: u32,
     /// The estimated size of the complete checkpoint.
     expected_bytes: u64,
-    /// The state size that the machine reported when it was frozen, without its kept entries. 0 if the machine reports
-    /// no size.
+    /// The state size that the machine reported when it was frozen, not counting its kept entries. 0 if the machine
+    /// reports no size.
     state_bytes: u64,
-    /// The list of kept entries at the checkpoint, and the total size of the entries that the machine had stopped
+    /// The list of kept entries at the checkpoint, and the total bytes of the entries that the machine had stopped
     /// keeping by then.
     kept: (LiveSet, u64),
     /// The time since which the log has had no space for the next piece.
     pub(super) without_space_ns: Option<u64>,
-    /// The value that [`Checkpoints::is_versioned`] gets when this checkpoint is complete.
+    /// Whether the checkpoint records the group's machine version and cluster version. It is copied to
+    /// [`Checkpoints::is_versioned`] when the checkpoint is complete.
     pub(super) is_versioned: bool,
     /// The running size and hash of the state. Present only if a backup is waiting for this checkpoint.
     digest: Option<Digest>,
@@ -79,9 +79,9 @@ impl Group {
         self.checkpoints.writing.is_some()
     }
 
-    /// Returns whether the group can take a checkpoint that is expected to fit into `bytes_max` bytes. The machine must
-    /// be running, and must have loaded its kept entries. The group must not be receiving a checkpoint, or writing a
-    /// large one.
+    /// Returns whether the group can take a checkpoint now, and that checkpoint is expected to fit into `bytes_max`
+    /// bytes. The machine must be running, and must have loaded its kept entries. The group must neither be receiving a
+    /// checkpoint nor writing a large one.
     pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
         let bytes = self.checkpoints.bytes();
         let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
@@ -91,9 +91,11 @@ impl Group {
             && (bytes <= bytes_max || self.has_shrunk_to(bytes_max))
     }
 
-    /// Returns whether the state has become small enough for `bytes_max`. The size that the machine reports, plus the
-    /// cached command outputs, must be at most half of that limit. If an abandoned checkpoint showed that the machine
-    /// reports too little, the reported size must also have halved since then.
+    /// Returns whether the state has shrunk enough for its checkpoint to fit into `bytes_max`. The size that the
+    /// machine reports, plus the cached outputs of commands, must be at most half of `bytes_max`.
+    ///
+    /// An abandoned checkpoint may have shown that the machine understates its size. In that case, the reported size
+    /// must also have halved since that attempt.
     fn has_shrunk_to(&self, bytes_max: u64) -> bool {
         let before = self.checkpoints.abandoned_state_bytes;
         self.reported_state_bytes().is_some_and(|reported| {
@@ -114,14 +116,14 @@ impl Group {
     /// covers its unwritten part and the growth of the state since it began.
     pub(crate) fn next_checkpoint_bytes(&self) -> u64 {
         if let Some(writing) = &self.checkpoints.writing {
-            // The completed checkpoint will free about as much space as it takes. But the following checkpoint must
-            // also hold the data that has been appended since.
+            // Once complete, this checkpoint replaces the previous one, which frees about as much space as it took. The
+            // checkpoint after it then needs extra space only for the data that was appended in the meantime.
             return writing.expected_bytes.saturating_sub(writing.stream_bytes)
                 + self.bytes_since_checkpoint();
         }
         let known_bytes = self.checkpoints.bytes();
-        // A machine reports its memory use, which for small values is several times their encoded size. So cap the
-        // estimate at the last checkpoint's size plus the bytes appended since.
+        // A machine reports its memory use, which can be several times its encoded size if it holds many small values.
+        // So cap the estimate at the last checkpoint's size plus the bytes appended since.
         self.reported_state_bytes().map_or(known_bytes, |reported| {
             reported
                 .saturating_add(self.machine.host.cached_bytes())
@@ -200,8 +202,9 @@ impl Group {
         context.memory.on_checkpoint(self.id(), self.memory_bytes());
     }
 
-    /// Handles a state that cannot be encoded, or not decoded again. The entries stay in the log, so no acknowledged
-    /// command is lost. The machine is stopped, so that an operator intervenes before the log grows too long.
+    /// Handles a state that cannot be encoded, or whose encoding fails a trial decode. The entries stay in the log, so
+    /// no acknowledged command is lost. The machine is stopped, so that an operator intervenes before the log grows too
+    /// long.
     fn on_checkpoint_failed<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -249,9 +252,11 @@ impl Group {
         }
     }
 
-    /// Handles a lack of space for the next piece, and abandons the checkpoint after `WITHOUT_SPACE_NS_MAX`. On a full
-    /// disk, space may only be freed by another group's checkpoint, and the chunks of this checkpoint may occupy the
-    /// space that the other group needs.
+    /// Handles a lack of space for the next piece. Abandons the checkpoint if the disk is still short of space after
+    /// `WITHOUT_SPACE_NS_MAX`.
+    ///
+    /// Waiting longer could deadlock: freeing space may require another group's checkpoint, which in turn may need the
+    /// space that this checkpoint's chunks occupy.
     fn wait_for_space<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
@@ -264,11 +269,12 @@ impl Group {
     }
 
     /// Returns whether disk space is short, and the rest of the current checkpoint is not expected to fit. Continuing
-    /// would use up the log's reserve of disk space in vain. The shard's groups need that reserve, for example to renew
+    /// would then waste the log's reserve of disk space. The shard's groups need that reserve, for example to renew
     /// sessions.
     fn would_waste_reserve<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (left_bytes, known) = (context.log.bytes_left_with_reserve(), &self.checkpoints);
-        // Only an earlier large checkpoint shows how the size that the machine reports relates to the encoded size.
+        // Predict the encoded size by scaling the previous checkpoint's size by the change in the reported state size.
+        // Skip the prediction if a checkpoint of the previous size would still fit.
         let reported_before = known
             .newest_state_bytes
             .filter(|it| *it > 0 && known.newest_bytes > left_bytes);
@@ -282,6 +288,7 @@ impl Group {
             && expected_bytes > u128::from(writing.stream_bytes + left_bytes)
     }
 
+    /// Cancels the checkpoint for lack of space, and records how large it had grown, to improve the next size estimate.
     fn cancel_for_space<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(writing) = &self.checkpoints.writing {
             self.checkpoints.abandoned_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
@@ -361,8 +368,8 @@ impl Group {
                 self.schedule_next_piece(context);
             }
             EncodedPiece::End(Ok(())) => {
-                // Release entries before writing the new pointer. Releasing up to the previous checkpoint needs the
-                // term at its index, which only the previous pointer records.
+                // Discard old entries before writing the new pointer. Discarding up to the previous checkpoint requires
+                // the term at that checkpoint's index, which only the previous pointer records.
                 self.release_entries(context);
                 self.write_pointer(context);
             }

@@ -15,12 +15,11 @@ use margay_types::ReplicaNumber;
 use margay_wire::peer::{self, Envelope, KeptSays, Repack};
 use std::collections::VecDeque;
 
-/// The requests for kept entries that other members have sent to this shard, and the number of reads in flight for
-/// them.
+/// The requests for kept entries that other members have sent to this shard (the event loop of one core).
 #[derive(Debug, Default)]
 pub(super) struct KeptRequests {
-    /// The requests whose reads have not started. Each has the peer and the envelope for the response, and the
-    /// requested entries.
+    /// The requests whose reads have not started. Each consists of the address for the response, and the requested
+    /// entries.
     waiting: VecDeque<((PeerId, Envelope), Vec<EntryId>)>,
     /// The number of disk reads in flight.
     reads: usize,
@@ -42,6 +41,8 @@ impl KeptRequests {
 }
 
 impl Group {
+    /// Sends a message about kept entries to the member `to`. Does nothing if `to` is this replica, or its node is
+    /// unknown.
     pub(crate) fn send_kept<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -56,11 +57,11 @@ impl Group {
     }
 }
 
-/// Handles a peer's message about kept entries: a request, a response, or a report of how many of them the peer has
-/// loaded into its machine.
+/// Handles a peer's message about kept entries. The message is a request, a response, or a report of how many bytes of
+/// kept entries the peer has loaded into its state machine.
 ///
-/// The same frame kind carries the messages about repacking (rebuilding a machine to defragment its memory). Such a
-/// message is returned, so that the caller can pass it to `repacking`.
+/// Messages about *repacking* (rebuilding a machine to defragment its memory) arrive in the same kind of frame. They
+/// are not handled here, but returned to the caller.
 pub(crate) fn on_kept_message<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -97,8 +98,8 @@ pub(crate) fn on_kept_message<S: Environment>(
     None
 }
 
-/// Starts the disk reads for queued requests. The reads share the rate limit of catch-ups (the sending of entries to
-/// followers that are far behind).
+/// Starts the disk reads for queued requests, and returns when to call this again. The reads count against the rate
+/// limit for sending entries to followers that are far behind.
 pub(super) fn step_kept_requests<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -110,9 +111,11 @@ pub(super) fn step_kept_requests<S: Environment>(
         let Some(holder) = groups.get(&group) else {
             continue;
         };
-        // While a member fetches the entries of a checkpoint, the log after that checkpoint is retained and grows. So
-        // bypass the rate limit if disk space is short, or if that log is already long. Also bypass it if the group
-        // cannot commit until a voter has its checkpoint.
+        // Bypass the rate limit in three cases. The first two matter because the log after a checkpoint is retained,
+        // and grows, while a member is fetching the kept entries of that checkpoint.
+        // * Disk space is short.
+        // * The group already retains many log files for members that lag behind.
+        // * The group cannot commit until a lagging voter has received its checkpoint.
         let is_urgent = log.space_level() > SpaceLevel::Free
             || log.segments_for_laggards(group) > LAG_SEGMENTS_MIN
             || lacks_replicating_quorum(&holder.replica);

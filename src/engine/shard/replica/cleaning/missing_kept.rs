@@ -1,14 +1,12 @@
 //! Asks the other members for the kept entries that a replica cannot read, and reports which of them are lost.
 //!
-//! A kept entry is a log entry that the state machine retains as part of its state. A checkpoint only lists these
-//! entries, in its *live set*. After a restart, a *rebuild* reads them from the log and passes them to the machine
-//! again. The rebuild cannot finish if one of them is damaged, but any member may have an intact copy:
+//! A *kept entry* is a log entry that the state machine retains as part of its state. A checkpoint (a snapshot) only
+//! lists these entries, in its *live set*. After a restart, a *rebuild* reads them from the log and passes them to the
+//! machine again. The rebuild cannot finish if one of them is damaged.
 //!
-//! ```text
-//!   unreadable ──> missing ── all members are asked, repeatedly ──> a member sends it ──> written to the log
-//! ```
-//!
-//! This works without a leader. An entry that no member has stays missing until the machine no longer keeps it.
+//! An entry that cannot be read is *missing*. Any member may have an intact copy, so all members are asked repeatedly,
+//! even if there is no leader. A copy that arrives is written to the log. If none arrives within a timeout, the entry
+//! counts as *lost*, but it is still requested for as long as it is needed.
 
 use crate::limits::{
     HOUSEKEEPING_TICKS, KEPT_IDS_MAX, KEPT_REPAIR_TIMEOUT_NS, RELOCATION_SLOTS_PER_STEP,
@@ -24,21 +22,23 @@ use margay_types::{Index, ReplicaNumber};
 use margay_wire::peer::KeptSays;
 use std::collections::BTreeSet;
 
-/// The kept entries that a replica cannot read. They are requested from the members in rounds. Each round covers the
-/// whole set, with a limited number of entries per request.
+/// The kept entries that a replica cannot read. A request holds a limited number of entries, so one pass over the whole
+/// set, called a *round*, may take several requests.
 #[derive(Debug, Default)]
 pub(super) struct MissingKept {
     ids: BTreeSet<EntryId>,
-    /// The start of the timeout after which the missing entries count as lost. The timeout restarts when an entry
-    /// arrives, and when `search_missing` finds another missing entry. During the first two rounds, it also restarts
-    /// with each request but the round's last.
+    /// The start of the timeout after which the missing entries count as lost. The timeout restarts:
+    /// * when a member sends a missing entry,
+    /// * when `search_missing` finds another missing entry,
+    /// * whenever a request leaves part of a round to do, while `rounds` is below 2. This ensures that every entry is
+    ///   requested before any counts as lost.
     since_ns: u64,
     /// The earliest time of the next request.
     next_request_ns: u64,
     /// The entry with which the current round continues.
     next: EntryId,
-    /// The number of rounds that have ended since an entry last arrived, or was added by `search_missing`. The first of
-    /// these rounds may have begun earlier, and so may be incomplete.
+    /// The number of rounds that have ended since the last time that a missing entry arrived or `search_missing` added
+    /// one. The first of these rounds may be partial, so it takes two to cover the whole set.
     rounds: u32,
     /// The index up to which `search_missing` has checked the live set for entries that the log lacks.
     searched: Index,
@@ -90,8 +90,9 @@ impl Group {
         self.kept.missing.has(id)
     }
 
-    /// Returns the indexes of the first `KEPT_IDS_MAX` lost entries. The missing entries count as lost once the search
-    /// for them is complete, and no member has sent any of them for `KEPT_REPAIR_TIMEOUT_NS`.
+    /// Returns the indexes of the lost entries, up to `KEPT_IDS_MAX` of them. The missing entries count as lost once no
+    /// member has sent any of them for `KEPT_REPAIR_TIMEOUT_NS`. During a rebuild, `search_missing` must also have
+    /// checked the whole live set.
     pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
         let missing = &self.kept.missing;
         let is_late = now_ns - missing.since_ns >= KEPT_REPAIR_TIMEOUT_NS;
@@ -100,8 +101,7 @@ impl Group {
         lost.take(KEPT_IDS_MAX).map(|id| id.index).collect()
     }
 
-    /// Returns whether the entry at `index` survives on this replica. It does if the log still has the entry, or if a
-    /// running machine has applied it.
+    /// Returns whether this replica has the entry at `index` in its log, or has a running machine that has applied it.
     pub(crate) fn has_entry_or_effect<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -117,6 +117,7 @@ impl Group {
         is_applied || is_in_tail || live.is_some_and(is_readable)
     }
 
+    /// Returns whether a rebuild is in progress, and `search_missing` has not checked the whole live set yet.
     fn must_search_missing(&self) -> bool {
         let missing = &self.kept.missing;
         let mut remaining = self.kept.live_at_checkpoint().from(missing.searched.next());
@@ -125,8 +126,8 @@ impl Group {
 
     /// Checks the next part of the live set, and marks the entries that the log lacks as missing.
     ///
-    /// A rebuild stops at the first missing entry, so it would not discover all later ones. But the members must be
-    /// asked for those too, before an operator accepts the loss of any entry.
+    /// A rebuild stops at the first missing entry, and so does not discover the later ones. Those must be requested
+    /// too, so that an operator who is asked to accept a loss sees its full extent.
     fn search_missing<S: Environment>(&mut self, context: &ShardContext<S>) {
         let (group, mut missing) = (self.id(), std::mem::take(&mut self.kept.missing));
         let remaining = self.kept.live_at_checkpoint().from(missing.searched.next());
@@ -140,15 +141,15 @@ impl Group {
     }
 
     /// Returns a warning if kept entries are lost and no rebuild is in progress. The machine's state then depends on
-    /// entries that a restart would not find.
+    /// entries that it could not get back after a restart.
     pub(crate) fn lost_entries_notice(&self, now_ns: u64) -> Option<Notice> {
         let lost = self.lost_entries(now_ns);
         (!lost.is_empty() && !self.is_rebuilding())
             .then(|| Notice::of_lost_entries(self.id(), &lost))
     }
 
-    /// Requests the next part of the missing entries from the other members, if a request is due. Entries in that part
-    /// that are no longer needed are removed from the set instead.
+    /// Sends the next request for missing entries to the other members, if one is due. Entries that are no longer
+    /// needed are forgotten rather than requested. Returns when to call this again.
     pub(super) fn ask_for_missing_kept<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -198,7 +199,7 @@ impl Group {
         let content = KeptSays::Wants(ids.iter().map(|id| (id.index, id.checksum)).collect());
         let all = self.replica.configuration().members().map(|it| it.number);
         let others = all.filter(|it| member.is_none() && *it != self.replica.number());
-        // A new replica may not yet have a configuration that includes its leader, so the leader is added explicitly.
+        // Add the leader explicitly, because a new replica may not yet have a configuration that includes its leader.
         let mut recipients: Vec<ReplicaNumber> =
             others.chain(member.or(self.replica.leader())).collect();
         recipients.sort_unstable();
@@ -208,8 +209,8 @@ impl Group {
         }
     }
 
-    /// Handles entries that a member has sent. Those that are missing here are written to the log. The others are
-    /// passed on to the transfer of an incoming checkpoint.
+    /// Handles entries that a member has sent. Those in the missing set are written to the log. The rest may belong to
+    /// a checkpoint that this replica is receiving, so they are passed to `on_fetched`.
     pub(super) fn on_kept_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -234,7 +235,7 @@ impl Group {
             (missing.since_ns, missing.next_request_ns) = (context.now_ns, context.now_ns);
             (missing.next, missing.rounds) = (EntryId::of(&repaired[0]), 0);
             self.retry_rebuild(context);
-            // A repaired entry may have become garbage while it was being fetched.
+            // A repaired entry may have become unnecessary while it was being fetched. A sweep reclaims such entries.
             self.request_sweep(context);
         }
     }

@@ -1,24 +1,25 @@
-//! Manages kept entries: reclaims their disk space, and passes them back to restored state machines.
+//! Manages kept entries: reclaims their disk space, and passes them back to restored state machines. This work is
+//! collectively called *cleaning*.
 //!
 //! A *kept entry* is a log entry that a machine retains as part of its state, until the machine *releases* it. A
-//! checkpoint does not contain such entries. It only lists them, in its *live set*. So the log must retain them after
-//! the checkpoint, and a machine that is restored from the checkpoint must read them again.
+//! checkpoint (a snapshot) does not contain such entries. It only lists them, in its *live set*. So the log must retain
+//! them after the checkpoint, and a machine that is restored from the checkpoint must read them again.
 //!
 //! | module | its job |
 //! | --- | --- |
-//! | `sweeping` | marks the kept entries that no needed live set contains as garbage |
+//! | `sweeping` | marks entries as garbage once no retained checkpoint lists them (a *sweep*) |
 //! | `relocation` | copies the live entries out of segments (log files) that are mostly garbage |
-//! | `rebuilding` | reads the live entries, and passes them to a restored machine |
+//! | `rebuilding` | reads the live entries, and passes them to a restored machine (a *rebuild*) |
 //! | `missing_kept` | requests unreadable entries from the other members |
 //! | `kept_requests` | answers the requests of other members for entries |
-//! | `progress` | tracks on the leader how far members have got with fetching and rebuilding |
+//! | `progress` | lets the leader track the members' progress in fetching and rebuilding |
 //!
-//! Only the live sets of checkpoints decide which entries are reclaimed. An entry that the machine released after the
-//! newest checkpoint must stay, because a replay starts from that checkpoint. The replay may not even release the entry
-//! again, if an operator has ordered it to skip the callback that did so.
+//! Releasing an entry does not make it garbage until the next checkpoint. After a restart, the machine is restored from
+//! the newest checkpoint, and needs all entries in that live set. The replay that follows may not even release the
+//! entry again: an operator can order it to skip the failed callback that had released the entry.
 //!
-//! This work may involve millions of entries, so it runs in small steps, between which the shard serves its groups.
-//! This file schedules the steps.
+//! Cleaning may involve millions of entries, so it runs in small steps. Between the steps, the shard (the event loop of
+//! one core) serves its groups. This file schedules the steps.
 
 mod kept_requests;
 mod missing_kept;
@@ -49,7 +50,7 @@ pub(crate) use sweeping::{absent_entries, groups_with_garbage};
 /// The pause between two steps, which leaves the disk and the CPU to other work.
 const STEP_PAUSE: Duration = Duration::from_millis(1);
 
-/// When a piece of work needs its next step. The variants are ordered by urgency.
+/// How soon a piece of work needs its next step. The variants are ordered from least to most urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StepTiming {
     /// No further step is needed.
@@ -77,10 +78,10 @@ pub(crate) struct Cleaner {
     busy: BTreeSet<GroupId>,
     relocator: Relocator,
     requests: KeptRequests,
-    /// The data of discarded machines, which is dropped a little in each step.
+    /// The large collections of discarded machines. Each step drops a part of them, so that the shard does not stall.
     remains: Vec<Remains>,
-    /// The number of the latest rebuild attempt. Reads carry this number, so that an attempt can ignore the reads of an
-    /// earlier one.
+    /// The number of the latest rebuild attempt on this shard. Each read is tagged with its attempt's number, so that
+    /// the results for an earlier attempt can be ignored.
     rebuilds: u64,
     is_step_queued: bool,
     is_pausing: bool,
@@ -108,8 +109,8 @@ impl<S: Environment> ShardContext<S> {
         self.schedule_cleaning(StepTiming::Now);
     }
 
-    /// Discards a machine that keeps entries, and does nothing for other machines. Data that takes long to drop is
-    /// dropped in steps.
+    /// Discards the machine of `host`, and schedules its large collections to be dropped in steps. Does nothing for a
+    /// type of machine that cannot keep entries.
     pub(crate) fn dismantle(&mut self, host: &mut Host) {
         if let Some(remains) = host.dismantle() {
             self.cleaner.remains.push(remains);
@@ -117,6 +118,8 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
+    /// Arranges for the next step to run as soon as `next` asks, unless that is arranged already. `Later` needs no
+    /// arrangement, because `maintain_kept_entries` runs a step periodically.
     fn schedule_cleaning(&mut self, next: StepTiming) {
         match next {
             StepTiming::Now if !std::mem::replace(&mut self.cleaner.is_step_queued, true) => {
@@ -150,7 +153,7 @@ impl<S: Environment> ShardContext<S> {
 /// Called periodically to do the work that no event triggers:
 ///
 /// * Requests a sweep if an old checkpoint is no longer retained for a transfer or a backup.
-/// * Lets replicas that are rebuilding their machines hand over leadership, and report their progress.
+/// * Makes each replica that is rebuilding its machine report its progress, and try to hand over leadership.
 /// * Chooses a segment whose live entries are to be copied out.
 pub(crate) fn maintain_kept_entries<S: Environment>(
     groups: &mut Groups,
@@ -222,6 +225,8 @@ fn step_cleaning<S: Environment>(groups: &mut Groups, context: &mut ShardContext
 }
 
 impl Group {
+    /// Runs one step of each kind of this group's work, and returns when the next step is due. All groups share the
+    /// limits `rebuilds_left` and `may_sweep`, which say how many of them may still rebuild or sweep in this step.
     fn step_kept<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -242,6 +247,8 @@ impl Group {
     /// * The live set has no entry after its checkpoint.
     /// * Pending sweeps and rebuilds are scheduled.
     /// * A running machine that lacks kept entries is being rebuilt.
+    ///
+    /// The last two are not checked for a replica that is set aside (quarantined).
     pub(crate) fn check_cleaning<S: Environment>(&self, context: &ShardContext<S>) {
         let (group, checkpoint) = (self.id(), self.checkpoints.index());
         let beyond = self

@@ -1,8 +1,8 @@
-//! Lets the leader track members that are fetching kept entries, or rebuilding their machines from them.
+//! Lets the leader track the progress of members that are restoring their state machines.
 //!
-//! Kept entries are log entries that a state machine retains as part of its state. While a member fetches them, its log
-//! does not advance. While it rebuilds its machine, it applies nothing. Without this record, the leader would take such
-//! a member for stuck or stopped.
+//! *Kept entries* are log entries that a state machine retains as part of its state. A member that receives a snapshot
+//! first *fetches* these entries, and then *rebuilds* its machine from them. While it fetches, its log does not
+//! advance. While it rebuilds, it applies nothing. Without this record, the member would look stuck to the leader.
 
 use crate::limits::STREAM_REPEAT_NS;
 use margay_types::ReplicaNumber;
@@ -27,6 +27,7 @@ impl KeptProgress {
         self.0.entry(member).or_default().sent_bytes += bytes as u64;
     }
 
+    /// Records a member's report that it has loaded `bytes` bytes of kept entries into its machine so far.
     pub(crate) fn on_rebuilding(&mut self, member: ReplicaNumber, bytes: u64, now_ns: u64) {
         let known = self.0.entry(member).or_default();
         (known.rebuilt_bytes, known.report_expires_ns) = (bytes, now_ns + REPORT_VALID_NS);
@@ -39,8 +40,8 @@ impl KeptProgress {
         known.is_some_and(|it| now_ns < it.report_expires_ns)
     }
 
-    /// Returns a member's progress, on a scale from 0 to `live_bytes` (the size of all kept entries). Fetching and
-    /// rebuilding each count for half.
+    /// Returns a member's progress, on a scale from 0 to `live_bytes` (the total size of the kept entries). The result
+    /// is the average of the bytes that were sent to the member and the bytes that it has loaded into its machine.
     pub(crate) fn done_bytes(&self, member: ReplicaNumber, live_bytes: u64) -> u64 {
         let known = self.0.get(&member).copied().unwrap_or_default();
         (known.sent_bytes.min(live_bytes) + known.rebuilt_bytes.min(live_bytes)) / 2

@@ -1,18 +1,16 @@
-//! Passes a restored state machine its kept entries again. This is called a *rebuild*.
+//! Performs a *rebuild*: gives a state machine its kept entries back after it was restored from a checkpoint.
 //!
-//! Kept entries are log entries that a machine retains as part of its state. A checkpoint only lists them, in its *live
-//! set*. So a machine that is restored from a checkpoint is incomplete until each of them has been read from the log
-//! and *reinstated* (passed to the machine). That happens after a restart, after receiving another replica's
-//! checkpoint, and when a replica reloads its own checkpoint.
+//! *Kept entries* are log entries that a machine retains as part of its state. A checkpoint (a snapshot) only lists
+//! them, in its *live set*. So a restored machine is incomplete until each of them has been read from the log and
+//! *reinstated* (passed to the machine). A rebuild follows a restart, the receipt of another replica's checkpoint, or a
+//! reload of the replica's own checkpoint.
 //!
-//! ```text
-//!   live set ──> read ahead in pieces ──> reinstate, within each turn's time budget ──> the machine applies again
-//!                   └─ an entry is missing: ask the members ── none has it: stop, and accept a newer state
-//! ```
+//! The entries are read ahead in *pieces*, and reinstated within the time budget of each *turn* (iteration of the
+//! shard's event loop). If an entry is missing, the other members are asked for it. If none of them sends it, the entry
+//! counts as *lost*. The machine is then marked as stopped, and a newer checkpoint from another replica may replace it.
 //!
-//! A turn is one iteration of the shard's event loop. During a rebuild, the replica votes and stores entries. It
-//! applies nothing, answers no query and takes no checkpoint. If it is the leader, it tries to hand over to a member
-//! that can apply entries.
+//! During a rebuild, the replica votes and stores entries. It applies nothing, answers no query and takes no
+//! checkpoint. If it is the leader, it tries to hand over leadership to a member that can apply entries.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS, STREAM_REPEAT_NS};
 use crate::shard::parts::notice::describe_lost;
@@ -35,19 +33,20 @@ use std::collections::VecDeque;
 pub(super) struct Rebuild {
     /// Identifies this attempt, so that reads which were started for an earlier attempt are ignored.
     number: u64,
-    /// The log batch to wait for before reading. It holds the checkpoint, or the entries that a member sent most
-    /// recently. The wait ends when the batch is *covered*: it is durable, and a later durable batch records that.
+    /// The log batch that must be *covered* before reading starts. A batch is covered once a later durable batch
+    /// confirms that it is durable. This batch holds the checkpoint, or the missing entries that a member sent most
+    /// recently.
     after: Sequence,
     /// The earliest time at which reading is retried, after an entry was found missing.
     retry_ns: Option<u64>,
-    /// The index at which the next piece begins.
+    /// The index from which the next piece is read.
     unread: Index,
     pieces: VecDeque<RebuildPiece>,
     /// Whether this rebuild has marked the machine as stopped because entries are lost.
     is_stopped: bool,
     /// The total size of the entries that have been reinstated.
     done_bytes: u64,
-    /// When `done_bytes` is next reported to the leader.
+    /// The time at which `done_bytes` is next reported to the leader.
     report_ns: u64,
     /// Whether unreadable entries are left out, because an operator has accepted their loss.
     skips_lost: bool,
@@ -86,7 +85,7 @@ enum PauseReason {
     Budget,
     /// The next piece has not been read yet, or no piece is left.
     Reading,
-    /// The read of a piece did not return the next entry.
+    /// The next entry is missing from the piece that was read. Holds the result of that read.
     Missing(LoadedKeptEntries),
     Stopped(Stopped),
 }
@@ -122,8 +121,8 @@ impl Group {
         }
     }
 
-    /// Continues the rebuild without the lost entries, because an operator has accepted their loss. A checkpoint is
-    /// taken afterwards.
+    /// Continues the rebuild without the lost entries, because an operator has accepted their loss. Also makes a
+    /// checkpoint due.
     pub(crate) fn give_up_lost_entries<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(rebuild) = &mut self.kept.rebuild {
             (rebuild.skips_lost, rebuild.retry_ns) = (true, None);
@@ -132,8 +131,8 @@ impl Group {
         }
     }
 
-    /// Reports the progress of the rebuild to the leader, if a report is due. The report shows the leader that this
-    /// replica does not need to be sent a state, although it applies nothing.
+    /// Reports the progress of the rebuild to the leader, if a report is due. Without the reports, the leader would see
+    /// a replica that applies nothing, and might send it a checkpoint needlessly.
     pub(super) fn report_rebuild<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let rebuild = self.kept.rebuild.as_mut();
         let rebuild = rebuild.filter(|it| !it.is_stopped && it.report_ns <= context.now_ns);
@@ -144,13 +143,15 @@ impl Group {
         }
     }
 
-    /// Resumes the rebuild after a member has sent missing entries, as soon as the batch with those entries is covered.
+    /// Lets the rebuild resume after a member has sent missing entries. It first waits until the log batch with those
+    /// entries is covered (see `after`).
     pub(super) fn retry_rebuild<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(rebuild) = &mut self.kept.rebuild {
             (rebuild.after, rebuild.retry_ns) = (context.log.newest(), None);
         }
     }
 
+    /// Stores the result of reading a piece. Ignores a result that belongs to an earlier attempt.
     pub(super) fn on_piece_to_reinstate(
         &mut self,
         (number, last): PieceId,
@@ -163,8 +164,10 @@ impl Group {
         }
     }
 
-    /// Reinstates the entries that have been read, and starts further reads. `rebuilds_left` is the number of groups of
-    /// this shard that may still do so in this step.
+    /// Reinstates the entries that have been read, and starts further reads. Returns when the next step is due.
+    ///
+    /// `rebuilds_left` limits how many groups of this shard work on their rebuilds in one step. This group waits if it
+    /// is 0, and decrements it when it does work.
     pub(super) fn step_rebuild<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -199,6 +202,7 @@ impl Group {
         StepTiming::Now
     }
 
+    /// Reinstates entries until something forces a pause, and then deals with the reason for the pause.
     fn continue_rebuild<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -219,7 +223,8 @@ impl Group {
             PauseReason::Reading => self.read_ahead(context, rebuild),
             PauseReason::Missing(loaded) => self.wait_for_members(context, rebuild, &loaded),
             PauseReason::Stopped(stopped) => {
-                // The machine would fail in the same way on another replica's state, so do not accept one for a while.
+                // The machine would fail in the same way on another replica's checkpoint, so ignore offers of one for a
+                // while.
                 self.delay_refill(context);
                 self.on_stopped(context, stopped);
             }
@@ -227,6 +232,7 @@ impl Group {
         StepTiming::Later
     }
 
+    /// Passes the entries that have been read to the machine, in order, and returns why it could not go on.
     fn reinstate_some<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -271,6 +277,7 @@ impl Group {
         PauseReason::Reading
     }
 
+    /// Starts reads until `KEPT_READS_MAX` pieces are queued. While entries count as lost, reads only one piece.
     fn read_ahead<S: Environment>(&self, context: &ShardContext<S>, rebuild: &mut Rebuild) {
         let Some(live) = self.machine.host.live() else {
             return;
@@ -328,7 +335,7 @@ impl Group {
         if !lost.is_empty() && self.machine.state.is_running() {
             rebuild.is_stopped = true;
             let stopped = Stopped {
-                // Only a state that is newer than this checkpoint can help.
+                // Give the first index after the checkpoint, because only a newer checkpoint can replace this machine.
                 index: self.machine.host.applied_index().next(),
                 operation: None,
                 reason: StopReason::Unreadable,

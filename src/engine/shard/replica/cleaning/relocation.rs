@@ -1,11 +1,13 @@
 //! Copies the live kept entries out of old segments (log files), so that those segments can be freed.
 //!
-//! Kept entries are log entries that a state machine retains as part of its state. A few of them can keep a segment on
-//! disk that is otherwise garbage. The log chooses one such segment at a time, the *source*. This file searches the
-//! source for live entries, reads and verifies them, and appends them to the log again.
+//! *Kept entries* are log entries that a state machine retains as part of its state. A few of them can prevent an
+//! otherwise unused segment from being freed. The log chooses one such segment at a time, the *source*. This file
+//! searches the source for live entries, reads and verifies them, and appends them to the log again. Copying is rate
+//! limited unless the source is *urgent*, for example because disk space is short.
 //!
-//! An entry that its machine has released still counts as live until the group's next checkpoint, after which a *sweep*
-//! marks it as garbage. So before copying starts, it may be worth waiting for a checkpoint or a sweep.
+//! When a machine no longer needs an entry, it *releases* the entry. The entry stays live until the group's next
+//! checkpoint (snapshot), after which a *sweep* marks it as garbage. Waiting for a checkpoint or a sweep can therefore
+//! save copying.
 
 use crate::limits::{
     RELOCATION_CHECKPOINT_PAUSE_NS, RELOCATION_CHECKPOINT_WAIT_NS, RELOCATION_PAUSE_NS,
@@ -27,21 +29,20 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Relocator {
     source: Option<RelocationSource>,
-    /// The entries that the search has found for the next read.
+    /// The live entries that were found in the source, and are to be read next.
     found: BTreeMap<GroupId, Vec<EntryId>>,
     /// The total size of the entries in `found`.
     found_bytes: usize,
     is_reading: bool,
-    /// Whether a source was just emptied. The next source is then chosen as soon as the log has confirmed that the
+    /// Whether a source was just emptied. If so, the next source is chosen as soon as the log has confirmed that the
     /// copies are durable.
     chooses_next: bool,
     /// The earliest time of the next read, unless the source is urgent.
     next_ns: u64,
-    /// Recent sources, each with the time until which it is not chosen again. This avoids retrying at once a segment
-    /// that could not be emptied, for example because it has damaged entries or the log had no space for the copies.
+    /// Recent sources, each with the time until which it is not chosen again. The delay matters if a segment could not
+    /// be emptied, for example because it has damaged entries or the log had no space for the copies.
     skipped_until: BTreeMap<SegmentName, u64>,
-    /// The groups that were asked to take a checkpoint, so that the entries which they have released need not be
-    /// copied.
+    /// The groups that were asked to take a checkpoint, so that their released entries need not be copied.
     awaited_groups: Vec<GroupId>,
     /// The time at which checkpoints were last requested from `awaited_groups`.
     requested_ns: Option<u64>,
@@ -52,8 +53,10 @@ impl Relocator {
         self.awaited_groups.contains(&group)
     }
 
-    /// Asserts that searching and reading happen only for a chosen source and do not overlap, and that no source is
-    /// chosen while checkpoints are awaited.
+    /// Asserts that:
+    /// * Entries are searched for or read only while there is a source.
+    /// * The search pauses during a read.
+    /// * There is no source while checkpoints are awaited.
     pub(super) fn check_invariants(&self) {
         let has_source = self.source.is_some();
         assert!(
@@ -75,14 +78,14 @@ impl Relocator {
     }
 }
 
-/// Chooses the next source, if the log has a segment that is worth emptying. If a source is being emptied already, only
-/// checks whether that work has become urgent.
+/// Chooses the next source, if the log has a segment that is worth emptying. The choice may be postponed to wait for
+/// sweeps or checkpoints. If there is a source already, only updates whether it is urgent.
 pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let (log, now_ns) = (&context.log, context.now_ns);
     let relocator = &mut context.cleaner.relocator;
     if let Some(source) = &mut relocator.source {
-        // On a node with many busy shards, emptying one source takes most of a minute. Meanwhile garbage may accumulate
-        // faster than it is freed.
+        // Urgency must be checked again, because emptying one source can take most of a minute on a busy node. Garbage
+        // may accumulate faster than it is freed in that time.
         let best = || log.segment_to_clean(|_| true);
         source.is_urgent = source.is_urgent
             || log.space_level() > SpaceLevel::Free
@@ -103,8 +106,9 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
     else {
         return;
     };
-    // Unless the source is urgent, wait for pending sweeps. A group that cannot be swept is not waited for, and all its
-    // entries are copied. Waiting could keep later segments on disk too, because they may have to outlive this one.
+    // Unless the source is urgent, wait for the pending sweeps of the groups that have entries in it. Do not wait for a
+    // group that cannot be swept, such as one that is set aside (quarantined). Copy all its entries instead, because
+    // this segment might otherwise block later segments from being freed too.
     let is_being_swept = |(id, _): (GroupId, u64)| {
         let group = groups.get(&id).filter(|it| !it.is_set_aside());
         group.is_some_and(|it| it.kept.sweeps.are_pending())
@@ -128,8 +132,8 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
     }
 }
 
-/// Searches the next part of the source. Starts a read once the entries found are enough for one, or the search is
-/// complete.
+/// Searches the next part of the source for live entries. Starts to read them once they fill one read, or the search is
+/// complete. Returns when to call this again.
 pub(super) fn step_relocation<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -140,7 +144,7 @@ pub(super) fn step_relocation<S: Environment>(
         }
         context.cleaner.relocator.chooses_next = false;
         if context.log.space_level() > SpaceLevel::Free {
-            // Free the emptied source now. Otherwise further copies would fill the log so far that it refuses even
+            // Free the emptied source now. Otherwise further copies could fill the log until it refuses even the
             // commands that delete data.
             context.log.reclaim_segments();
         }

@@ -1,17 +1,17 @@
 //! Determines which kept entries the log may reclaim.
 //!
-//! A kept entry is a log entry that a state machine retains as part of its state, until the machine *releases* it. Each
-//! checkpoint lists the entries that are kept at its index, in its *live set*.
+//! A *kept entry* is a log entry that a state machine retains as part of its state, until the machine *releases* it.
+//! Each checkpoint (snapshot) lists the entries that are kept at its index, in its *live set*.
 //!
 //! A *sweep* goes through a group's kept entries in the log, and reclaims all except these:
 //!
 //! * The entries in the live set of the newest checkpoint.
-//! * The entries in the live set of a *pinned* checkpoint, which is retained for a transfer to a member or for a
-//!   backup.
+//! * The entries in the live set of a *pinned* checkpoint: one that is retained for a backup, or for a transfer to
+//!   another member.
 //! * The entries between the newest checkpoint and the end of the log.
 //!
-//! A sweep waits until the newest checkpoint is *covered*: it is durable, and a later durable batch of the log records
-//! that. A sweep also waits while the replica receives a checkpoint.
+//! The log is written in batches. A batch is *covered* once a later durable batch confirms that it is durable. A sweep
+//! waits until the newest checkpoint is covered. It also waits while the replica is receiving a checkpoint.
 
 use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER_STEP};
 use crate::shard::parts::Environment;
@@ -30,7 +30,7 @@ const SET_BYTES_PER_ENTRY: u64 = 16;
 pub(super) struct Sweeps {
     /// The live set of the newest checkpoint.
     live: LiveSet,
-    /// Whether this binary cannot read the live set. All kept entries then count as live.
+    /// Whether the live set is unknown, because this binary cannot decode it. All kept entries then count as live.
     is_unknown: bool,
     /// The total bytes that the machine had released when the newest checkpoint was taken.
     released_bytes: u64,
@@ -42,9 +42,9 @@ pub(super) struct Sweeps {
     is_wanted: bool,
     /// The indexes of the older checkpoints that were pinned when `sweep_if_unpinned` last ran.
     pinned: Vec<Index>,
-    /// The time until which an interrupted transfer of a checkpoint may still resume. Until then, sweeps wait if the
-    /// log holds entries from that transfer and has enough free space. The next attempt then need not fetch those
-    /// entries again.
+    /// The time until which an interrupted incoming transfer of a checkpoint may resume. Until then, sweeps wait if the
+    /// log holds entries that the transfer has fetched, so that they need not be fetched again. Sweeps do not wait if
+    /// disk space is short.
     resume_until_ns: u64,
 }
 
@@ -59,6 +59,7 @@ impl Sweeps {
         !self.is_unknown && (self.is_wanted || self.next.is_some())
     }
 
+    /// Resets `released_bytes`, because a new machine counts its released bytes from zero.
     pub(super) fn on_new_machine(&mut self) {
         self.released_bytes = 0;
     }
@@ -72,8 +73,8 @@ impl KeptEntries {
 }
 
 impl Group {
-    /// Returns whether the newest checkpoint keeps entries of an old machine version that the current state no longer
-    /// needs. Binaries cannot drop support for that version until the next checkpoint.
+    /// Returns whether the newest checkpoint keeps entries from an older machine version than the current state needs.
+    /// Until the next checkpoint, binaries must keep supporting that old version.
     fn keeps_old_version(&self) -> bool {
         let oldest = |live: &LiveSet| live.operations().map(|it| it.oldest_version).min();
         let (_, in_force) = self.machine.host.machine();
@@ -112,8 +113,8 @@ impl Group {
         self.request_sweep(context);
     }
 
-    /// Requests a sweep. It starts once the newest checkpoint, and all copies of kept entries that were written so far,
-    /// are covered.
+    /// Requests a sweep. The sweep first waits until the newest checkpoint is covered, and also any kept entries that
+    /// were rewritten elsewhere in the log.
     pub(crate) fn request_sweep<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let has_any = context.log.last_kept(self.id()).is_some();
         if has_any || self.is_receiving_state() {
@@ -123,8 +124,8 @@ impl Group {
         }
     }
 
-    /// Requests a sweep if an older checkpoint is no longer pinned, to reclaim the entries that only this checkpoint
-    /// needed.
+    /// Requests a sweep if an older checkpoint is no longer pinned. The entries that only that checkpoint needed can
+    /// then be reclaimed.
     pub(super) fn sweep_if_unpinned<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let newest = self.checkpoints.index();
         let pinned = self.pinned_live_sets(&context.pins).map(|(at, _)| at);
@@ -138,8 +139,8 @@ impl Group {
         }
     }
 
-    /// Continues a pending sweep by a limited number of entries. Only one group of the shard may sweep in each step,
-    /// and it clears `may_sweep`.
+    /// Continues a pending sweep by a limited number of entries, and returns when to call this again. The groups of a
+    /// shard share `may_sweep`. The first one that sweeps clears it, so that only one group sweeps per step.
     pub(super) fn step_sweep<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -222,10 +223,12 @@ impl<S: Environment> ShardContext<S> {
     }
 }
 
-/// Returns the groups that should take a checkpoint, so that entries which they have released can be reclaimed. A group
-/// that this shard leads qualifies if it has released many bytes, or the last entry of an old machine version. Any
-/// group qualifies if disk space is short and it has released a quarter of a log segment, or if `relocation` is waiting
-/// for its checkpoint.
+/// Returns the groups that should take a checkpoint, so that their released entries can be reclaimed. A group must be
+/// able to start a checkpoint now, and one of these must hold:
+/// * This shard leads the group, and the group has released many bytes.
+/// * This shard leads the group, and the group has released its last entry from an old machine version.
+/// * Disk space is short, and the released entries amount to a quarter of a segment (log file).
+/// * The group has released entries, and `relocation` is waiting for its checkpoint.
 ///
 /// The usual trigger for a checkpoint counts appended bytes. That is not enough here, because one small command can
 /// release gigabytes.

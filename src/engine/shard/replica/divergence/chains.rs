@@ -1,9 +1,10 @@
 //! Collects the effect chains that members report to their leader, and decides which chain is right if they differ.
 //!
 //! An *effect chain* is a running hash of everything that a state machine has produced by applying entries. Replicas
-//! that applied the same entries have the same chain, unless the machine is nondeterministic or faulty. When a reported
-//! chain differs from the leader's, the leader asks the other voters for theirs at that index, and the majority
-//! decides.
+//! that applied the same entries have the same chain, unless the machine is nondeterministic or faulty.
+//!
+//! A reported chain that differs from the leader's opens a *dispute* about that index. The leader asks the other voters
+//! for their chains at the index, and the majority decides.
 
 use margay_types::{Index, ReplicaNumber};
 
@@ -28,7 +29,7 @@ pub(crate) struct ChainReports {
     last_request: Option<(Index, u64)>,
 }
 
-/// The chains at an index where a member differs from the leader, collected until a verdict is reached.
+/// An open dispute: the chains at an index where a member differs from the leader.
 #[derive(Debug)]
 pub(super) struct Difference {
     pub(super) index: Index,
@@ -57,12 +58,13 @@ fn set<T>(reports: &mut Vec<(ReplicaNumber, T)>, from: ReplicaNumber, report: T)
 }
 
 impl ChainReports {
-    /// Returns whether a difference has been found and is still undecided.
+    /// Returns whether a dispute is open.
     pub(crate) fn is_disputed(&self) -> bool {
         self.difference.is_some()
     }
 
-    /// Compares a member's `chain` with the leader's `own` chain at the same index, and records the result.
+    /// Compares the `chain` that the member `from` has reported for `index` with the leader's chain `own` at that
+    /// index. Records a match, or opens or updates the dispute.
     pub(crate) fn compare(
         &mut self,
         from: ReplicaNumber,
@@ -78,15 +80,17 @@ impl ChainReports {
             if let Some(known) = &mut self.difference
                 && index >= known.index
             {
-                // The member agrees again, so its machine must have been replaced since it reported a different chain.
+                // The member matches the leader at or after the disputed index. Any differing chain that it reported
+                // earlier came from a machine that has since been replaced.
                 known.others.retain(|(member, _)| *member != from);
             }
             return;
         }
         match &mut self.difference {
             Some(known) if known.index == index => set(&mut known.others, from, chain),
-            // Ignore a difference at another index if the member's chain at the disputed index is already known, or the
-            // leader will request it.
+            // Only one index is disputed at a time. Ignore a mismatch at an earlier index, because the leader will ask
+            // that member about the disputed one. Also ignore a member that is already part of the dispute. Any other
+            // mismatch moves the dispute to the later index.
             Some(known) if index < known.index || known.has(from) => {}
             known => {
                 let since_ns = known.as_ref().map_or(now_ns, |known| known.since_ns);
@@ -100,9 +104,8 @@ impl ChainReports {
         }
     }
 
-    /// Returns whether the chains at the disputed index should be requested now, and if so records the request.
-    /// Requests are rate limited: if each response triggered new requests to all members, the messages would multiply
-    /// without end.
+    /// Returns whether the chains at the disputed index should be requested now, and if so records the request. Without
+    /// this rate limit, each response would trigger new requests to all members, and the messages would multiply.
     pub(super) fn take_due_request(&mut self, now_ns: u64) -> bool {
         let index = self.difference.as_ref().map(|it| it.index);
         let is_recent = |(at, at_ns)| Some(at) == index && now_ns < at_ns + REQUEST_INTERVAL_NS;
@@ -113,14 +116,15 @@ impl ChainReports {
         true
     }
 
-    /// Returns whether `voter` has reported the same chain as the leader at `up_to` or later, which proves that its
-    /// results up to there were the same.
+    /// Returns whether `voter` has matched the leader's chain at index `up_to` or later. A chain covers all earlier
+    /// entries, so a later match implies a match at `up_to`.
     pub(super) fn is_equal(&self, voter: ReplicaNumber, up_to: Index) -> bool {
         let mut equal = self.equal.iter();
         equal.any(|(member, index)| *member == voter && *index >= up_to)
     }
 
-    /// Decides which chain is right, by a majority of the voters.
+    /// Decides the open dispute by a majority of the `voters`. `own` is the leader's replica number. Returns
+    /// `Verdict::Wait` if no dispute is open.
     pub(super) fn decide(
         &self,
         own: ReplicaNumber,
@@ -154,6 +158,7 @@ impl ChainReports {
 }
 
 impl Difference {
+    /// Returns whether `member` has reported a chain for the disputed index that differs from the leader's.
     pub(crate) fn has(&self, member: ReplicaNumber) -> bool {
         self.others.iter().any(|(known, _)| *known == member)
     }
@@ -179,7 +184,8 @@ mod tests {
 
     const LEADER: ReplicaNumber = ReplicaNumber::new(1);
 
-    /// The verdict of a leader that has the chain `A` at every index, `after_ns` after it received these reports.
+    /// Returns the verdict of a leader whose own chain is always `A`, once `after_ns` have passed since the reports.
+    /// `voters` is the number of voters. Each report consists of a replica number, an index and a chain.
     fn judged(voters: u16, reports: &[(u16, u64, Chain)], after_ns: u64) -> Verdict {
         let mut chains = ChainReports::default();
         for (from, index, chain) in reports {
@@ -212,7 +218,7 @@ mod tests {
         assert_eq!(one_of_five, Verdict::NoMajority);
     }
 
-    /// A member that keeps up reports only later entries.
+    /// A member that is up to date may never report the disputed index itself, only a later one.
     #[test]
     fn whoever_is_equal_later_was_so_before() {
         let later = judged(3, &[(3, 9_000, A), (2, 4_096, B)], 0);

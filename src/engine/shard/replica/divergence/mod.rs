@@ -2,25 +2,24 @@
 //!
 //! Raft only makes the logs equal. A nondeterministic or faulty state machine can still give each replica a different
 //! state. So each replica maintains an *effect chain*: a running hash of the outputs, events and timer changes of its
-//! machine. Followers report their chains to the leader, which compares them with its own:
+//! machine. The chains are compared with the messages of `ChainSays`:
 //!
-//! ```text
-//!   follower   is idle, or has passed a multiple of 4,096 ── Mine(index, chain) ──> leader
-//!   leader     finds a different chain, and asks ── WhatIsYours ──> the other voters
-//!                a majority has one chain    members with another chain get NotYours and stop (the leader too,
-//!                                            if its own chain differs)
-//!                no chain has a majority     all voters stop, once all have answered or after a timeout
-//! ```
+//! 1. A follower reports its chain to the leader (`Mine`) every 4,096 entries, and when it becomes idle.
+//! 2. If the chain differs from its own, the leader asks the other voters for theirs (`WhatIsYours`).
+//! 3. If a majority has the same chain, the members with another chain are told to stop their machines (`NotYours`).
+//!    The leader stops its own machine if it is in the minority.
+//! 4. If no chain has a majority once all voters have answered or a timeout has passed, all voters stop their machines
+//!    (`Nobodys`).
 //!
-//! A chain depends on all earlier entries. If two replicas have equal chains at some index, their chains were equal at
-//! every earlier index, and a machine that has diverged never becomes equal again. So it is enough to compare some
-//! indexes.
+//! A chain depends on all earlier entries, so chains that are equal at some index were equal at every earlier index. It
+//! is therefore enough to compare some indexes. A replica remembers its recent chains at multiples of 4,096 and of 64.
 //!
 //! The authors of machines need not implement anything for this check. It costs one small message when a group becomes
 //! idle, and another from time to time while the group is busy.
 //!
-//! A leader may have to send a member its state before a majority has confirmed its chain. The leader's own chain then
-//! does not count until enough other voters, the *witnesses*, have confirmed it. See `witnesses`.
+//! A leader may have to send a member its checkpoint (a snapshot) before a majority has confirmed the leader's chain. A
+//! wrong state would then have two votes. So the leader's own chain does not count until enough other voters, the
+//! *witnesses*, have confirmed it. See `witnesses`.
 
 mod chains;
 mod witnesses;
@@ -37,12 +36,11 @@ use witnesses::Witnesses;
 
 pub(crate) use chains::ChainReports;
 
-/// The interval between a follower's additional reports, which give its chain at the latest index that is a multiple of
-/// 64.
+/// The interval at which a follower also reports its chain at the latest index that is a multiple of 64.
 ///
-/// A group with a slow, steady trickle of entries needs these reports. Such a group takes long to reach the next
-/// multiple of 4,096. A report for the last applied entry does not help either: by the time it arrives, the leader has
-/// applied more, and has forgotten its own chain at that index.
+/// These reports serve a group with a slow, steady trickle of entries, which takes long to reach a multiple of 4,096.
+/// Reporting the last applied index would not work there. By the time the report arrived, the leader would have applied
+/// more, and forgotten its own chain at that index.
 const SAMPLE_INTERVAL_NS: u64 = 10_000_000_000;
 
 /// The state that a replica needs to report its machine's effect chain, and to have it confirmed.
@@ -56,19 +54,24 @@ pub(crate) struct OwnChain {
     checked: Index,
     /// Whether the machine was stopped because a majority has a different chain.
     is_outvoted: bool,
-    /// The voters whose confirmation is awaited, after this replica has sent an unconfirmed state. After a restart this
-    /// is `None` until `restore_witnesses` has recreated it from Raft's persistent state (the *hard state*).
+    /// The voters that must still confirm this replica's chain, because it has sent a member an unconfirmed checkpoint.
+    /// After a restart, this is `None` until `restore_witnesses` recreates it from Raft's *hard state* (its persistent
+    /// state).
     witnesses: Option<Witnesses>,
 }
 
 impl OwnChain {
+    /// Returns the witnesses whose confirmation is still awaited.
     fn awaited(&self) -> &[ReplicaNumber] {
         self.witnesses.as_ref().map_or(&[], Witnesses::awaited)
     }
 }
 
-/// The periodic work on chains. A follower reports its chain, a leader decides the differences that it knows of, and
-/// the sender of an unconfirmed state asks its witnesses.
+/// The periodic work on chains:
+/// * A follower reports its chain.
+/// * A leader decides which chain is right, if they differ.
+/// * The sender of an unconfirmed checkpoint asks its witnesses.
+/// * A replica whose log mixes two histories of its group is marked as *split*, which excludes it from quorums.
 impl Task for OwnChain {
     fn is_due<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
         group.must_report_chain()
@@ -87,8 +90,8 @@ impl Task for OwnChain {
 }
 
 impl Group {
-    /// Returns whether this replica is a follower that has applied entries since its last report. Returns `false` while
-    /// it awaits witnesses.
+    /// Returns whether this replica is a follower whose running machine has applied entries since the last report.
+    /// Returns `false` while the replica awaits witnesses, and under the first cluster version (`Rules::FIRST`).
     fn must_report_chain(&self) -> bool {
         !self.is_leading()
             && !self.awaits_witness()
@@ -97,9 +100,10 @@ impl Group {
             && self.machine.host.applied_index() > self.machine.chain.reported
     }
 
-    /// Reports the chain to the leader: at the latest multiple of 4,096, or at the last applied entry once the group is
-    /// idle. Every `SAMPLE_INTERVAL_NS`, also reports it at the latest multiple of 64. Other indexes are not reported,
-    /// because the leader does not remember its own chain there once it has applied more.
+    /// Reports the chain to the leader, at one of the indexes at which the leader still knows its own chain:
+    /// * the last applied index, if the group is idle,
+    /// * otherwise the latest multiple of 4,096, unless it was reported already,
+    /// * in addition, every `SAMPLE_INTERVAL_NS`, the latest multiple of 64.
     fn report_chain<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.must_report_chain() {
             return;
@@ -130,8 +134,9 @@ impl Group {
         }
     }
 
-    /// Returns whether this replica has sent a member its state, and is still waiting for witnesses to confirm that
-    /// state. Until then, the replica does not report its chain. Returns `false` if the machine is not running.
+    /// Returns whether this replica has sent a member an unconfirmed checkpoint, and is still waiting for witnesses.
+    /// Until they confirm its chain, the replica does not report the chain. Returns `false` if the machine is not
+    /// running.
     pub(crate) fn awaits_witness(&self) -> bool {
         let is_unconfirmed = match &self.machine.chain.witnesses {
             Some(witnesses) => witnesses.copied_to(),
@@ -140,9 +145,11 @@ impl Group {
         self.machine.state.is_running() && is_unconfirmed.is_some()
     }
 
-    /// Returns whether `witnesses` and its durable counterpart, the hard state's `copied_to`, disagree. One must then
-    /// be updated from the other. A replica with a stopped machine can send its checkpoint too, so it saves its
-    /// witnesses. But it does not need to restore them.
+    /// Returns whether `witnesses` must be saved to the hard state's `copied_to`, or restored from it. `copied_to`
+    /// names the receiver of the unconfirmed checkpoint.
+    ///
+    /// Saving is needed even if the machine is stopped, because the replica can still send its checkpoint. Restoring is
+    /// needed only if the machine is running.
     fn must_sync_witnesses(&self) -> bool {
         let saved = self.replica.hard_state().copied_to;
         match &self.machine.chain.witnesses {
@@ -151,8 +158,8 @@ impl Group {
         }
     }
 
-    /// Recreates `witnesses` from the hard state after a restart. It is no longer known which voters had confirmed
-    /// which checkpoint, so a full majority must confirm the newest checkpoint.
+    /// Recreates `witnesses` from the hard state after a restart. The earlier confirmations are lost, so a majority of
+    /// the voters must confirm the chain again, at the newest checkpoint.
     fn restore_witnesses(&mut self) {
         if self.machine.chain.witnesses.is_none()
             && let Some(copied_to) = self.replica.hard_state().copied_to
@@ -182,8 +189,8 @@ impl Group {
         self.awaits_witness() && self.machine.chain.awaited().iter().any(is_reached)
     }
 
-    /// Asks the awaited witnesses for their chains, because voters send unrequested reports only to the leader. First
-    /// drops the witnesses that are no longer voters, and updates the hard state.
+    /// Drops the witnesses that are no longer voters, and updates the hard state. Then asks the remaining witnesses for
+    /// their chains. They must be asked, because this replica may no longer be the leader, to which they report.
     fn ask_witnesses<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_running = self.machine.state.is_running();
         if is_running {
@@ -288,8 +295,8 @@ impl Group {
         state.is_some_and(|state| !state.chains.early.is_empty() || state.chains.is_disputed())
     }
 
-    /// Decides a difference on the leader, once enough chains are known. If the verdict is against the leader too,
-    /// stops its machine and hands leadership over.
+    /// On the leader, decides which of the differing chains is right, once enough are known. If the leader's own chain
+    /// has no majority, stops the leader's machine and hands leadership over.
     fn settle_divergence<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.has_open_reports() {
             return;
@@ -310,6 +317,7 @@ impl Group {
         self.hand_over_if_stopped(context);
     }
 
+    /// Stops the machine because a majority has a different chain at `index`.
     fn stop_outvoted<S: Environment>(&mut self, context: &mut ShardContext<S>, index: Index) {
         self.machine.chain.is_outvoted = true;
         let message = format!("its results up to entry {index} differ from those of most replicas");
@@ -380,8 +388,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Decides a difference, and notifies the members that must stop. If too few chains are known, requests the missing
-    /// ones and returns `None`.
+    /// Decides which of the differing chains is right, and notifies the members that must stop. Returns the verdict and
+    /// the chains that it is based on. If too few chains are known, requests the missing ones and returns `None`.
     fn decide_divergence<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -418,8 +426,8 @@ impl Leader<'_> {
         Some((verdict, self.state.chains.difference.take()?))
     }
 
-    /// Compares the reports that arrived before the leader had applied their index, if it has applied that index by
-    /// now.
+    /// Compares the stored reports whose indexes the leader has now applied. These reports arrived too early to be
+    /// compared.
     fn compare_early<S: Environment>(&mut self, context: &ShardContext<S>) {
         let applied = self.machine.host.applied_index();
         let early = &mut self.state.chains.early;
@@ -438,10 +446,11 @@ impl Leader<'_> {
     /// Returns whether the checkpoint at index `at` may be sent to the member `to`.
     ///
     /// Normally a majority of the voters must first confirm the chain at `at`. Otherwise a wrong state could gain a
-    /// majority by being copied. This function asks the voters that have not confirmed it yet.
+    /// majority by being copied. If confirmations are lacking, this function requests them.
     ///
-    /// If the confirmations are overdue, the checkpoint is sent without them, once the hard state durably records that
-    /// fact. This replica's chain then does not count until the witnesses have confirmed it.
+    /// If `is_overdue` is set, the checkpoint may be sent unconfirmed, but only once the hard state durably records
+    /// that. This replica's chain then does not count until the witnesses have confirmed it. No checkpoint may be sent
+    /// while differing chains await a verdict.
     pub(crate) fn confirm_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -498,8 +507,8 @@ impl Routing<'_> {
     }
 }
 
-/// Returns the chain at the applied index, or `None` if `host` is only a placeholder for a machine. A placeholder has
-/// an applied index, but no chain.
+/// Returns the chain at the applied index. Returns `None` if `host`, which normally runs the machine, is only a
+/// placeholder without a machine. A placeholder has an applied index, but no chain.
 pub(crate) fn applied_chain(host: &Host) -> Option<Chain> {
     let is_stand_in = host
         .stopped()

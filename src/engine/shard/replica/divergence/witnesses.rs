@@ -1,14 +1,16 @@
-//! Tracks the *witnesses*: the voters that must still confirm a state after this replica has sent it to a member.
+//! Tracks the *witnesses*: the voters that must still confirm that this replica's state is correct, after this replica
+//! has sent a copy of that state to another member.
 //!
-//! Replicas detect a faulty state machine by comparing their *effect chains*, the hashes of all results so far. The
-//! chain of the majority wins. So a leader normally sends its state only after a majority has confirmed its chain.
+//! Replicas detect a faulty state machine by comparing their *effect chains*. A chain is a hash of all results so far,
+//! and the chain of the majority wins. So a leader normally sends its state only after a majority has confirmed its
+//! chain.
 //!
 //! But suppose that one of three voters is down, and another is far behind. The group can continue only if the leader
-//! sends its state unconfirmed. The receiver then agrees with the leader, whether the leader is right or wrong, and the
-//! two would form a majority against the voter that returns.
+//! sends its state unconfirmed. The receiver then agrees with the leader, whether the leader is right or wrong. The two
+//! would outvote the third voter when it returns.
 //!
-//! So the sender's own chain does not count until enough of the absent voters have reported the same chain. The
-//! sender's persistent Raft state names the member that received the copy, so that this restriction survives a restart.
+//! So the sender's own chain does not count until enough witnesses have reported the same chain. This restriction
+//! survives a restart, because the sender saves the receiver's number in its persistent Raft state.
 
 use margay_types::{Index, ReplicaNumber};
 
@@ -25,8 +27,8 @@ pub(super) struct Witnesses {
 }
 
 impl Witnesses {
-    /// Starts to wait for `missing_count` confirmations from the `silent` voters, which have not confirmed the state
-    /// yet. The receiver of the state cannot be a witness.
+    /// Starts to wait for `missing_count` confirmations from the voters in `silent`. The receiver, `copied_to`, cannot
+    /// be a witness and is left out. If `missing_count` is 0, no voter is awaited.
     pub(super) fn new(
         copied_to: ReplicaNumber,
         at: Index,
@@ -52,8 +54,9 @@ impl Witnesses {
         &self.awaited
     }
 
-    /// Records that `voter` has the same chain as this replica at `index`. This counts only if the voter is awaited,
-    /// and `index` is not before the state that was sent.
+    /// Records that `voter` has the same chain as this replica at `index`. The confirmation is ignored if the voter is
+    /// not awaited, or if `index` is older than the state that was sent. Once enough voters have confirmed, the others
+    /// are no longer awaited.
     pub(super) fn confirm(&mut self, voter: ReplicaNumber, index: Index) {
         if index < self.at || !self.awaited.contains(&voter) {
             return;

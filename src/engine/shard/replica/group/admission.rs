@@ -1,8 +1,8 @@
-//! Decides whether a leader has the capacity to append another entry. `proposals` checks a command's size and sequence
-//! number before that.
+//! Decides whether a leader has the capacity to append another entry. The module `proposals` has already checked the
+//! command's size and sequence number.
 //!
 //! A leader that accepted every command would fill its disk or memory, or would answer after the clients have given up.
-//! So a command must pass these checks, and usually gets the refusal in the right column if it fails:
+//! So a command must pass these checks. The right column shows the usual refusal:
 //!
 //! ```text
 //!   1  disk and memory have free space                            NoSpace
@@ -11,15 +11,14 @@
 //!   4  the output will fit into the caches of session and group   WindowFull, Overloaded
 //! ```
 //!
-//! The third check bounds the queueing delay, however slow the disk and the CPU are. The caches keep each output until
-//! its client acknowledges it.
+//! The third check bounds the queueing delay, however slow the disk and the CPU are. The fourth is needed because each
+//! output stays cached until its client acknowledges it.
 //!
-//! The shard's log has two watermarks. Above the *soft mark*, commands that need more space are refused. Above the
-//! *hard mark*, the remaining commands are refused too.
+//! The shard's log has two thresholds of space usage. Above the *soft mark*, commands that need more space are refused.
+//! Above the *hard mark*, the other commands are refused too.
 //!
-//! Refusing is cheap, because it only compares a few numbers. `Overloaded` tells the client when to retry, and this
-//! delay grows as more commands are refused. Otherwise clients would retry so often that the leader did nothing but
-//! refuse them.
+//! Refusing is cheap, because it only compares a few numbers. `Overloaded` tells the client when to retry. This delay
+//! grows as more commands are refused, so that retries cannot take up all of the leader's time.
 
 use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_MS_MAX, PROPOSALS_MAX};
 use crate::shard::capacity::disk;
@@ -44,7 +43,8 @@ fn is_queue_full(
         || (age_ns > PROPOSAL_MS_MAX * 1_000_000 && age_ns > age_ns_max())
 }
 
-/// A session counts as small if its cached outputs take at most 1/64 of the limit for one session.
+/// Divides the cache limit of a session to give the size up to which its cached outputs count as small. Part of the
+/// group's cache is reserved for sessions that stay within this size.
 const SMALL_CACHE_DIVISOR: u64 = 64;
 
 impl Leader<'_> {
@@ -57,6 +57,8 @@ impl Leader<'_> {
         command: &CommandView<'_>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
+        // Apply the limits on space. Even with free space, a group is *slowed* (its commands are rate-limited) if its
+        // checkpoint has used up its allowance of memory.
         if !self.has_space_for_commands(context) {
             if !self.may_pass_soft_mark(context, command) {
                 return Err(Refusal::NoSpace {
@@ -76,8 +78,8 @@ impl Leader<'_> {
         }
         let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
         let sizes = (payload_bytes, context.memory.in_flight_bytes_max());
-        // An overloaded disk does not block a group that has nothing in flight, because other groups may cause the
-        // load.
+        // `is_overdrawn` means that the disk has too much pending work. Other groups may cause that load, so it is a
+        // reason to refuse only if this group has commands in flight.
         if is_queue_full(&self.state.waiters, sizes, context.now_ns, age_ns_max)
             || (context.write_pacer.is_overdrawn(context.now_ns) && self.state.waiters.bytes() > 0)
             || self.admit_housekeeping(context, payload_bytes).is_err()
@@ -89,14 +91,18 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Returns the refusal `NoSpace` if the leader is held up by a lack of space rather than by load. Either its own
-    /// log has reached the hard mark, or commands have waited a while for members that are out of space.
+    /// Returns the refusal `NoSpace` if the leader is held up by a lack of space rather than by load. There are two
+    /// such cases:
+    ///
+    /// * The leader's own log has reached the hard mark.
+    /// * Space is short, and commands have waited longer than `PROPOSAL_MS_MAX`, mostly for other members to store
+    ///   them.
     #[cold]
     fn no_space_refusal<S: Environment>(&self, context: &ShardContext<S>) -> Option<Refusal> {
         let is_old =
             |at_ns: u64| context.now_ns.saturating_sub(at_ns) > PROPOSAL_MS_MAX * 1_000_000;
-        // Members that are out of space still store an entry now and then, so a few committed entries may be unapplied.
-        // The members count as the bottleneck if more entries wait to be committed than to be applied.
+        // The other members are the bottleneck if more entries wait to be committed than to be applied. A few entries
+        // may wait to be applied even then, because a full member still stores an entry now and then.
         let commit = self.replica.commit_index();
         let waits_for_members = self.state.waiters.oldest_ns().is_some_and(is_old)
             && self.tail.last.since(commit) > commit.since(self.machine.host.applied_index())
@@ -108,9 +114,9 @@ impl Leader<'_> {
         )
     }
 
-    /// Returns whether `command` may be accepted although disk space or memory is short. Commands that do not grow the
-    /// state are accepted up to the hard mark. Otherwise no client could release a lock, or delete the data that fills
-    /// the disk or the memory.
+    /// Returns whether `command` may be accepted although disk space or memory is short. A command that does not grow
+    /// the state is accepted until the log reaches the hard mark. This lets clients release locks, and delete the data
+    /// that fills the disk or the memory.
     #[cold]
     fn may_pass_soft_mark<S: Environment>(
         &self,
@@ -125,8 +131,9 @@ impl Leader<'_> {
         };
         let shortage = Shortage::new(disk::checkpoint_bytes_max(left_bytes, segment_bytes))
             .with_tight_memory(context.memory.is_tight());
-        // Group 0, which has the cluster's metadata, is exempt from memory limits. A member that is out of space does
-        // not report whether it lacks memory or disk. So for this group, only the leader's own log decides.
+        // The system group holds the cluster's metadata, and is exempt from memory limits. When another member reports
+        // that it is full, it does not say whether it lacks memory or disk space. So this group ignores such reports
+        // while the leader's own log has free space.
         let is_exempt = self.id() == GroupId::SYSTEM && log.space_level() == SpaceLevel::Free;
         is_exempt
             || (log.space_level() < SpaceLevel::Hard
@@ -136,9 +143,10 @@ impl Leader<'_> {
                     .needs_room(command.operation, command.bytes, shortage))
     }
 
-    /// Checks that the log has space for one more entry, and that not too many entries are unapplied. This is the basic
-    /// check, which suffices for entries that manage sessions or that the leader appends on its own initiative.
-    /// Clients' commands must also pass the stricter checks of `admit`, which leaves capacity for those entries.
+    /// Checks that the log has space for one more entry, and that fewer than `PROPOSALS_MAX` entries are unapplied.
+    ///
+    /// This check suffices for entries that manage sessions, and for entries that the leader appends on its own
+    /// initiative. `admit` adds stricter checks for clients' commands, so that commands cannot crowd out those entries.
     pub(crate) fn admit_housekeeping<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -148,9 +156,8 @@ impl Leader<'_> {
         self.admit_if(context, has_space)
     }
 
-    /// Checks that there is capacity for one more entry that may use the log's reserve. The reserve is the space that
-    /// ordinary entries must leave free. Used for those commands to the cluster's metadata group whose type sets the
-    /// constant `IS_UPKEEP`.
+    /// Works like `admit_housekeeping`, but the entry may also use the log's *reserve*, the space that ordinary entries
+    /// must leave free. Used for commands to the system group that must work even on a full disk (see `IS_UPKEEP`).
     pub(crate) fn admit_with_reserve<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -179,9 +186,11 @@ impl Leader<'_> {
             }))
     }
 
-    /// Checks that the command's output will fit into the output caches of its session and of the group, even if all
-    /// commands in flight produce their largest outputs. A command whose output does not fit is rejected when its entry
-    /// is applied, so writing and replicating it would be wasted.
+    /// Checks that the command's output will fit into the output caches of its session and of the group. The check
+    /// assumes that all commands in flight produce their largest outputs.
+    ///
+    /// A command whose output does not fit is rejected when its entry is applied. Refusing it here saves writing and
+    /// replicating that entry.
     #[inline(always)]
     pub(super) fn admit_output(
         &mut self,
@@ -194,8 +203,8 @@ impl Leader<'_> {
             // The entry that opens the session is not applied yet, so no outputs are cached for it.
             return Ok(());
         };
-        // The command may acknowledge earlier outputs, which frees their space in the cache. That space is only
-        // computed if a limit is exceeded.
+        // The command may acknowledge earlier outputs, which frees their space in the cache. The closure computes how
+        // many bytes that frees. It runs only if a limit would otherwise be exceeded.
         let freed = || {
             view.cached_bytes
                 - self
@@ -215,8 +224,8 @@ impl Leader<'_> {
             .sequencing
             .reserved_bytes_of_all(self.machine.host.applied_index(), self.tail.last);
         let group_bytes = self.machine.host.cached_bytes() + reserved + command.cached_bytes_max;
-        // The last quarter of the group's cache is reserved for sessions with few cached outputs. Otherwise the outputs
-        // of vanished clients could block these sessions.
+        // The last quarter of the group's cache is reserved for sessions with few cached outputs. Without this reserve,
+        // clients that vanish without acknowledging their outputs could fill the cache and block all others.
         let is_small = fits(
             held_bytes,
             limits.session_cache_bytes_max / SMALL_CACHE_DIVISOR,
@@ -225,6 +234,7 @@ impl Leader<'_> {
             true => limits.group_cache_bytes_max,
             false => limits.group_cache_bytes_max / 4 * 3,
         };
+        // A lower limit applies to a *keyed* session, which represents an idempotency key.
         let host = &self.machine.host;
         if !fits(group_bytes, group_bytes_max)
             || (group_bytes > host.keyed_cache_bytes_max() && host.is_keyed(session))

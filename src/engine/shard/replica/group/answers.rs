@@ -1,8 +1,9 @@
 //! Turns the results of applied entries into responses to clients.
 //!
 //! The *host* runs a group's state machine and manages its sessions, but knows nothing about connections or the wire
-//! protocol. For each applied entry, it returns answers that are addressed to commands or sessions. On the leader, this
-//! file finds the requests that wait for these answers, and sends each request an output or a refusal.
+//! protocol. For each applied entry, the host returns *answers*: results that are addressed to a command or a session.
+//! On the leader, this file finds the requests that wait for each answer. It sends them a response, which is an output
+//! or a refusal.
 
 use crate::limits::OVERLOADED_RETRY_MS;
 use crate::shard::parts::requests::attachments::Attachment;
@@ -15,9 +16,10 @@ use margay_types::{ClientId, Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
 
-/// Returns whether `code` means that the host rejected a logged command without using up its sequence number. The
-/// client must then send that number again. The leader already counted the command when it appended the entry, so it
-/// now expects the wrong number from that session.
+/// Returns whether `code` means that the host rejected a logged command without using up its sequence number.
+///
+/// The client must then send that number again. But the leader has expected the following number ever since it appended
+/// the command, so the caller must reset that expectation.
 fn leaves_sequence_unused(code: Code) -> bool {
     match code {
         Code::NotNext | Code::WindowFull | Code::CacheFull => true,
@@ -77,8 +79,8 @@ pub(crate) fn refusal_of(code: Code, output: &[u8]) -> Option<Refusal> {
     })
 }
 
-/// Builds the response to a request that has opened a session. Its `attachment` is filled in later, when the session is
-/// bound to the client's connection.
+/// Builds the response to a request that has opened a session. The response's field `attachment` is filled in later,
+/// when the session is bound to the client's connection.
 fn open_response(host: &Host, session: SessionId, incarnation: u32) -> Attached {
     let applied = host.session(session).map(|view| view.applied);
     Attached {
@@ -119,6 +121,9 @@ impl Leader<'_> {
             };
             match answer.recipient {
                 Recipient::Command { session, sequence } => {
+                    // A command's response may have to wait until clients have received the events that it published.
+                    // An answer with another index repeats the result of an earlier entry, whose events may still be
+                    // awaited.
                     let may_wait = !answers.events().is_empty() || answer.index != index;
                     let waits = may_wait && self.machine.host.awaited(session, sequence).is_some();
                     let command_key = (session, sequence);
@@ -127,6 +132,8 @@ impl Leader<'_> {
                         Some(to) => respond(context, to, head, &answer),
                         None => {}
                     }
+                    // Also answer the retries of this command. Refuse a retry whose digest shows that a different
+                    // command was applied under its sequence number.
                     for (to, digest) in self.state.waiters.take_retries(command_key) {
                         match self.machine.host.has_applied_another(command_key, digest) {
                             true => context.refuse(to, head, &Refusal::UnknownSession),
@@ -188,9 +195,11 @@ impl Leader<'_> {
         context.attach(to, head, attachment, attached);
     }
 
+    /// Makes the leader forget which sequence number it expects from `session`. Retried commands of the session that
+    /// are still waiting are refused, with the number that the client must send next.
+    ///
     /// Called when the host has rejected a logged command without using up its sequence number. The session's later
-    /// commands will then not be applied either, and some of them may never have been logged. So the leader forgets
-    /// which number it expected, and tells the session's waiting retries which number to send next.
+    /// commands will not be applied either, so their retries would wait in vain.
     #[cold]
     #[inline(never)]
     fn reset_sequencing<S: Environment>(

@@ -1,14 +1,15 @@
 //! Applies committed entries to the state machine in log order, and passes on the resulting answers and events.
 //!
-//! Applying an entry only computes its results. An answer is sent only if a request is waiting for it in this process.
-//! So followers answer no commands, and neither does a replay after a restart.
+//! The state machine runs inside a `Host`, which adds sessions and timers. Applying an entry only computes its results.
+//! An answer is sent only if a request is waiting for it in this process. So no commands are answered on a follower, or
+//! during the replay after a restart.
 //!
-//! A slow state machine must not delay the shard's heartbeats. So `budget` limits the bytes and the time for applying
-//! in each *turn* (one iteration of the shard's event loop). The remaining entries are applied later. A machine may
-//! also pause in the middle of an entry, and continue it later.
+//! A slow state machine must not delay the shard's heartbeats. So the module `budget` limits the bytes and the time for
+//! applying in each *turn* (one iteration of the shard's event loop). The remaining entries are applied later. A
+//! machine may also pause in the middle of an entry, and continue that entry later.
 //!
-//! The machine runs inside a `Host`, which adds sessions and timers. Entries that are no longer cached in memory are
-//! read from disk in the background. Each such read needs a *read slot*, because a shard limits its concurrent reads.
+//! Entries that are no longer cached in memory are *loaded*: they are read from disk in the background. A shard limits
+//! its concurrent loads, so each load must first get a *slot*.
 
 use crate::limits::APPLY_BYTES_PER_TURN;
 use crate::shard::parts::{Clock, Environment};
@@ -29,21 +30,21 @@ use std::cell::Cell;
 /// Whether a group can apply entries, or what it is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadState {
-    /// No read is in progress, and committed entries can be applied.
+    /// No load is in progress, and committed entries can be applied.
     Idle,
-    /// Committed entries are being read from disk, or the read waits for a read slot. Applying continues when they
-    /// arrive.
+    /// Committed entries are being loaded, or the load waits for a slot. Applying continues when the entries arrive.
     Loading,
-    /// Applying is paused because memory is short, on the node or for this group. `resume_applying` ends the pause.
+    /// Applying is suspended because memory is short, on the node or for this group. `resume_applying` ends this state.
+    /// It is unrelated to `Host::is_paused`, which means that the machine has paused inside an entry.
     Paused,
-    /// The machine was restored from a checkpoint, and must first get back its *kept entries*: the log entries that it
-    /// keeps as part of its state.
+    /// The machine was restored from a checkpoint. It keeps some old log entries as part of its state, and these must
+    /// be given back to it before it can apply new entries.
     Rebuilding,
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Starts a background read of the entries from `first` to `last`, limited by `APPLY_BYTES_PER_TURN`. The caller
-    /// must already hold a read slot.
+    /// Starts to load the entries from `first` to `last`, limited by `APPLY_BYTES_PER_TURN`. The result arrives later
+    /// as a `ColdResult`, the result type of background tasks. The caller must already hold a slot.
     pub(crate) fn load(
         &mut self,
         (group, replica): (GroupId, ReplicaNumber),
@@ -76,6 +77,7 @@ impl Group {
     /// Applies as many committed entries as the turn's budget allows, and answers the queries that were waiting for
     /// them.
     pub(crate) fn apply_committed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        // Memory can be short on the whole node (*exhausted*), or for this group's checkpoint (*slowed*).
         let memory = &context.memory;
         if ((memory.is_exhausted() && self.must_wait_for_memory(memory))
             || (memory.is_slowed(self.id) && !self.is_leading()))
@@ -85,8 +87,8 @@ impl Group {
         }
         if self.can_apply() {
             self.apply_some(context);
-            // If timers are still due after these entries, append a tick at once. A tick is an empty entry that lets
-            // timers fire.
+            // The flag is set when the deadline of a session or a timer may have changed. If a timer is due and no
+            // entries are left to apply, append a *tick* at once. A tick is an empty entry that lets timers fire.
             if self.machine.are_sessions_dirty && !self.can_apply() {
                 self.append_due_tick(context);
             }
@@ -131,7 +133,7 @@ impl Group {
         }
     }
 
-    /// Starts to read committed entries from disk, or queues the group for a read slot.
+    /// Starts to load committed entries, or queues the group for a slot if none is free.
     fn load_committed<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -151,8 +153,7 @@ impl Group {
         );
     }
 
-    /// Lets the group try again to apply entries. Called when a read slot may have become free, and by
-    /// `resume_applying`.
+    /// Lets the group try again to apply entries. Called when a slot may have become free, and by `resume_applying`.
     pub(crate) fn on_load_slot<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.load_state = LoadState::Idle;
         self.mark_ready(context);
@@ -165,7 +166,7 @@ impl Group {
         }
     }
 
-    /// Passes the result of a background read of the log to the code that requested the read.
+    /// Passes the result of a load to the code that requested it.
     pub(crate) fn on_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -203,8 +204,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Applies entries that were read from disk, starting at the byte offset `from`. Entries that cannot be applied yet
-    /// are saved for a later call.
+    /// Applies the loaded `records`, starting at the byte offset `from`. If some remain unapplied and the machine is
+    /// still running, saves them for a later call.
     fn apply_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -216,9 +217,8 @@ impl Group {
         }
     }
 
-    /// Applies the entries in `bytes` up to the commit index, until the turn's budget is spent or the machine pauses or
-    /// stops. Entries that are already applied are skipped. Returns the total size of the records that were applied or
-    /// skipped.
+    /// Applies the committed entries in `bytes`, and skips those that are already applied. Stops early if the budget is
+    /// spent, or if the machine pauses or stops. Returns the total size of the records that were applied or skipped.
     fn apply_records<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -264,6 +264,8 @@ impl Group {
         applied_bytes
     }
 
+    /// Applies one entry, or continues it if the machine had paused inside it. Once the entry is complete, sends its
+    /// answers and events.
     fn apply_one<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -310,9 +312,11 @@ impl Group {
         }
     }
 
-    /// Stops or restarts the leader's *log time*, the clock that sessions and timers run on. The clock is stopped while
-    /// the machine is paused inside an entry, or works through a backlog after a restart or an election. Otherwise
-    /// leases and sessions could expire because of that delay.
+    /// Stops or restarts the leader's *log time*, the clock that sessions and timers run on. The clock is stopped in
+    /// two cases, so that the delay does not make sessions or timers expire:
+    ///
+    /// * The machine has paused inside an entry.
+    /// * The machine is working through a backlog of entries after a restart or an election.
     #[cold]
     pub(super) fn sync_log_clock<S: Environment>(&mut self, context: &ShardContext<S>) {
         let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
@@ -345,12 +349,12 @@ impl Group {
                 self.note_members(context, at.index, &configuration);
                 self.machine.applied_configuration = (at.index, configuration);
             }
-            // An operator can make the machine skip a callback that failed in an earlier entry, and this entry records
-            // that. Request a checkpoint, so that the earlier entry need not be replayed. A corrected binary would run
-            // the callback during such a replay.
+            // This entry records that an operator made the machine skip a failed callback of an earlier entry. A
+            // corrected binary would run that callback if it replayed the earlier entry. Request a checkpoint, which
+            // makes such a replay unnecessary.
             EntryKind::Skip => self.machine.triggers.on_skip(),
-            // A command only postpones the expiry of its session, so session housekeeping does not need to be
-            // rescheduled.
+            // Return without setting `are_sessions_dirty`. A command can only postpone the expiry of its session, and
+            // `apply_one` has already checked for changed timers.
             EntryKind::CommandPlain | EntryKind::CommandKeeping => return,
             EntryKind::NoOp => {
                 if let Some(mut leader) = self.as_leader() {
@@ -371,8 +375,9 @@ impl Group {
         self.machine.are_sessions_dirty = true;
     }
 
-    /// Detaches the sessions that the applied entry has ended from their connections. This runs on followers too,
-    /// because a client may have attached its session here before it moved to another leader.
+    /// For each session that the applied entry has ended, detaches the session from its connection and stops sending it
+    /// events. Followers do this too, because a client may have attached its session to this replica before leadership
+    /// moved.
     fn end_attachments<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -391,7 +396,8 @@ impl Group {
 }
 
 /// Lets the machine preview the upcoming commands in `records`, starting at the byte offset `from`. Returns the offset
-/// up to which the machine has looked. If it has looked at nothing, returns the end of `records`.
+/// at which the next preview is due. That is the end of the previewed records, or the end of `records` if the machine
+/// previewed none.
 #[inline(never)]
 fn look_ahead(host: &Host, records: &[u8], from: usize) -> usize {
     let (ahead, seen_bytes) = (&records[from..], Cell::new(None));
@@ -406,8 +412,9 @@ fn look_ahead(host: &Host, records: &[u8], from: usize) -> usize {
     from + seen_bytes.get().unwrap_or(ahead.len())
 }
 
-/// Applies an entry that does not decode as an [`Input`]. That is either a command whose entry the machine may keep as
-/// part of its state, or an entry that this binary does not understand, which stops the machine.
+/// Applies an entry that does not decode as an [`Input`]. Such an entry is normally a *keeping* command: the machine
+/// may keep its log entry as part of the state. Any other entry is not understood by this binary, and stops the
+/// machine.
 #[inline(never)]
 fn apply_keeping(
     host: &mut Host,
@@ -420,7 +427,8 @@ fn apply_keeping(
     }
 }
 
-/// Decodes a command whose entry the machine may keep as part of its state.
+/// Decodes a *keeping* command, whose log entry the machine may keep as part of its state. Fails for other kinds of
+/// records.
 pub(crate) fn keeping_entry<'a>(record: &RecordView<'a>) -> Result<KeepingEntry<'a>, InputError> {
     let kind = record.kind();
     let time = record

@@ -1,10 +1,12 @@
 //! Tracks the *backlog*: the entries that a newly created state machine, or a new leader, must apply before it can
 //! serve clients.
 //!
-//! Sessions and timers run on *log time*, the clock with which the leader stamps its entries. While a leader works
-//! through its backlog, it cannot serve its clients, so their sessions could expire through no fault of theirs. Log
-//! time is therefore stopped during that work. It keeps running while the entries wait for a quorum or for memory,
-//! because timers may be the only way to free the missing space.
+//! Sessions and timers run on *log time*, the clock with which the leader stamps its entries. A leader cannot serve its
+//! clients while it applies its backlog, so their sessions could expire through no fault of theirs. Log time is
+//! therefore stopped during that work.
+//!
+//! Log time keeps running while the backlog is stuck, waiting for a quorum or for memory. The cause may be a lack of
+//! space that only the machine's timers can free.
 //!
 //! A replica that is replaying its log also avoids being the leader.
 
@@ -16,7 +18,7 @@ use margay_raft::MemberProgress;
 use margay_types::{Index, Rules};
 use margay_wire::peer::KeptSays;
 
-/// The index up to which the machine must apply entries before it can serve, and the reason.
+/// The reason for a backlog, with the index of the backlog's last entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Backlog {
     None,
@@ -27,7 +29,7 @@ pub(super) enum Backlog {
 }
 
 impl Backlog {
-    /// Extends the backlog to `term_start`, the end of the log at the election. A replay still counts as a replay.
+    /// Makes the backlog end at `term_start`, the last index of the log at the election. A `Replay` stays a `Replay`.
     pub(super) const fn on_elected(&mut self, term_start: Index) {
         *self = match self {
             Self::Replay(_) => Self::Replay(term_start),
@@ -35,7 +37,8 @@ impl Backlog {
         };
     }
 
-    /// Returns the backlog of a new machine that has applied the entries up to `applied`, if the log ends at `last`.
+    /// Returns the backlog of a new machine. `applied` is the machine's applied index, and `last` is the last index of
+    /// the log.
     pub(super) fn of_new_machine(applied: Index, last: Index) -> Self {
         match applied < last {
             true => Self::Replay(last),
@@ -45,8 +48,8 @@ impl Backlog {
 }
 
 impl Group {
-    /// Returns whether the machine is working through a backlog, and is not held up by a lack of committed entries, a
-    /// lack of memory, or a rebuild of its state.
+    /// Returns whether the machine has a backlog and can make progress on it. It cannot if it is stopped, has applied
+    /// all committed entries, lacks memory, or is still rebuilding its state.
     pub(super) fn is_applying_backlog(&self) -> bool {
         self.machine.backlog != Backlog::None
             && self.machine.state.is_running()
@@ -54,13 +57,16 @@ impl Group {
             && self.machine.host.applied_index() < self.replica.commit_index()
     }
 
+    /// Returns whether the backlog is a `Replay`, and the machine can make progress on it.
     pub(crate) fn is_replaying(&self) -> bool {
         matches!(self.machine.backlog, Backlog::Replay(_)) && self.is_applying_backlog()
     }
 
-    /// Called after each round of applying while there is a backlog. Clears the backlog once its last entry is applied.
-    /// On a follower, the backlog also lasts while the machine is far behind the commit index, because more entries may
-    /// have arrived meanwhile.
+    /// Clears the backlog once its last entry is applied, and stops or restarts log time to match. Called after
+    /// applying, while there is a backlog.
+    ///
+    /// More entries may have arrived meanwhile. So a follower keeps its backlog for as long as its machine is far
+    /// behind the commit index.
     #[cold]
     pub(super) fn update_backlog<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Backlog::Replay(end) | Backlog::Term(end) = self.machine.backlog
@@ -73,10 +79,11 @@ impl Group {
     }
 
     /// Keeps leadership away from this replica while it replays its log, or while its shard rewrites a damaged log
-    /// segment. Called by periodic housekeeping.
+    /// segment. Called periodically. Does nothing before cluster version `Rules::KEEPING`.
     ///
-    /// A follower reports to its leader that its machine is being rebuilt, even if it is not. The leader then prefers
-    /// other successors. A leader that is replaying tries to transfer its leadership to a member that can serve.
+    /// * A follower sends its leader the message that normally means "my machine is being rebuilt". The leader then
+    ///   prefers other members as its successor.
+    /// * A replaying leader tries to transfer leadership to a member that can serve, unless it was only just elected.
     pub(super) fn avoid_leading<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_rewriting = context.log.has_damaged_segments() && self.machine.state.is_running();
         if !(self.is_replaying() || is_rewriting) || context.versions.rules() < Rules::KEEPING {
@@ -95,8 +102,8 @@ impl Group {
         }
     }
 
-    /// Returns whether `member` could serve clients immediately if it became the leader. Only a leader knows that, so
-    /// this returns `false` on other replicas.
+    /// Returns whether `member` could serve clients immediately if it became the leader: its machine applies entries,
+    /// and is not being rebuilt. Only a leader knows that, so other replicas return `false`.
     pub(crate) fn can_serve(&self, member: &MemberProgress, now_ns: u64) -> bool {
         let state = self.leader_state();
         member.applies && state.is_some_and(|it| !it.kept.is_rebuilding(member.number, now_ns))

@@ -4,8 +4,8 @@
 //! elections. Each *turn* (one iteration of the shard's event loop) gets two budgets, one after the other. The first is
 //! for handling the results of background tasks, and the second is for the rest of the turn.
 //!
-//! This file also measures how long the thread was kept off the CPU. `slow_machine` subtracts that time from the
-//! duration of an entry before it reports the state machine as slow.
+//! This file also measures how long the thread has waited for a CPU. The module `slow_machine` subtracts that time from
+//! the duration of an entry, so that a busy host is not mistaken for a slow state machine.
 
 use crate::limits::SHARD_APPLY_BYTES_PER_TURN;
 use crate::shard::parts::Clock;
@@ -26,10 +26,10 @@ pub(crate) struct ApplyBudget {
     pub(super) bytes_left: usize,
     /// The total time that the thread had spent waiting for a CPU, according to the kernel, at the last measurement.
     waited_ns: u64,
-    /// A timestamp, not a duration: the clock time at which `waited_ns` was measured.
+    /// The clock time at which `waited_ns` was measured.
     pub(super) measured_ns: u64,
-    /// The latest sample of the thread's CPU time. It consists of that CPU time (if available) and the clock time at
-    /// which it was read. `renew` clears the sample, because the thread sleeps between turns.
+    /// The latest sample: the thread's CPU time (`None` if unavailable), and the clock time at which it was read.
+    /// `renew` clears the sample, because time that the thread sleeps between turns is not a wait for a CPU.
     thread: Option<(Option<ThreadTime>, u64)>,
 }
 
@@ -53,8 +53,8 @@ impl ApplyBudget {
         self.thread = None;
     }
 
-    /// Deducts the time and the bytes of some work of a state machine. When the time is used up, the byte budget drops
-    /// to zero too.
+    /// Deducts time and bytes from the budget. When the time is used up, also sets `bytes_left` to zero, because
+    /// `is_spent` checks only the bytes.
     pub(crate) fn spend(&mut self, took_ns: u64, bytes: usize) {
         self.ns_left = self.ns_left.saturating_sub(took_ns);
         self.bytes_left = match self.ns_left {
@@ -71,8 +71,8 @@ impl ApplyBudget {
     /// Prepares to measure how long entries take to apply. Returns the start time for the first entry.
     pub(super) fn begin_timing(&mut self, clock: &impl Clock) -> u64 {
         let now_ns = clock.now_ns();
-        // A slow entry's duration is reduced by the CPU waits since the last measurement. If that measurement is old,
-        // measure again, so that earlier waits do not excuse this entry.
+        // If an entry is slow, all waits for a CPU since the last measurement are subtracted from its duration. Repeat
+        // an old measurement now, so that waits from long before the entry are not subtracted.
         if now_ns - self.measured_ns >= SLOW_APPLY_NS {
             self.take_waited_ns(clock);
             return self.measured_ns;
@@ -97,9 +97,10 @@ impl ApplyBudget {
         waited_ns.max(lost_ns.unwrap_or(0))
     }
 
-    /// Stores a sample of the thread's CPU time in `thread`. Returns the *clock* time after the sample was taken, not
-    /// the CPU time. The thread is often preempted in the system call, and the next entry must not be charged for that
-    /// delay.
+    /// Stores a sample of the thread's CPU time in `thread`, and returns the clock time.
+    ///
+    /// The clock is read last, because the thread is often preempted in the system call that reads the CPU time. The
+    /// next entry must not be charged for that delay.
     fn read_thread_time(&mut self, clock: &impl Clock) -> u64 {
         let (thread, now_ns) = (clock.thread_time(), clock.now_ns());
         self.thread = Some((thread, now_ns));

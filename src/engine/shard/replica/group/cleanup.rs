@@ -1,16 +1,15 @@
-//! Lets a state machine free space while its leader refuses commands for lack of disk space or memory.
+//! Lets a state machine free space during a *shortage*, when its leader refuses commands for lack of disk space or
+//! memory.
 //!
-//! Without this, a full group could stay full, because freeing space also takes log entries. The leader appends two
-//! kinds of entries on its own:
+//! Freeing space takes log entries too, so a full group could stay full. To prevent that, the leader appends two kinds
+//! of entries on its own:
 //!
-//! * The machine's *cleanup* command, if the machine defines one. It is appended every two seconds once the shortage
-//!   has lasted for three seconds, or without that delay if memory is very low.
-//! * *Ticks*, which are empty entries that let the machine's timers fire. Machines use timers to finish a large
-//!   deletion.
+//! * The machine's *cleanup* command, if the machine supplies one. Cleanups are at least two seconds apart. They begin
+//!   after three seconds of shortage, or at once if memory is very low.
+//! * *Tick entries*, which are empty and let the machine's timers fire. Machines use timers to finish a large deletion.
 //!
-//! Timers could also go on forever and fill the log, so ticks for timers are rationed. The leader grants a limited
-//! number of ticks after each cleanup. It also grants them when it admits a client's command that needs no space, but
-//! such a command does not top up an earlier grant.
+//! Timers could keep firing and fill the log, so tick entries are rationed during a shortage. Each cleanup refills the
+//! ration. A client's deletion can grant a first ration, but does not refill it. `CleanupBudget` has the details.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
@@ -33,6 +32,8 @@ pub(crate) fn clean_up_full_groups<S: Environment>(
     }
 }
 
+/// Appends the machine's cleanup command if this replica is the leader, has a shortage, and a cleanup is due. The log
+/// must still have space for the entry.
 fn clean_up<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     let may_append = group.may_maintain() && context.log.space_level() < SpaceLevel::Hard;
     let Some(mut leader) = group
@@ -61,8 +62,8 @@ fn clean_up<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
 }
 
 impl Leader<'_> {
-    /// Returns whether a tick may be appended for a timer that is due. During a shortage of space, this uses up one of
-    /// the rationed ticks.
+    /// Returns whether a tick entry may be appended for a timer that is due. During a shortage, the entry is deducted
+    /// from the ration.
     pub(super) fn take_tick_for_timer<S: Environment>(
         &mut self,
         context: &ShardContext<S>,

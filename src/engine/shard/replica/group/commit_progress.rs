@@ -1,4 +1,4 @@
-//! Samples a leader's commit index once a second, to detect members that are behind and groups whose commits have
+//! Checks a leader's commit index once a second, to detect members that are behind and groups whose commits have
 //! stalled.
 
 use margay_types::Index;
@@ -33,8 +33,10 @@ impl CommitProgress {
     }
 
     /// Returns whether a member with this match index lacks entries that were already committed at the second to last
-    /// check. Before the first check, a match index of 0 does not count as behind, because a new leader does not know
-    /// yet which entries the members have.
+    /// check.
+    ///
+    /// Before the first check, a match index of 0 does not count as behind. A new leader uses 0 until it learns which
+    /// entries the member has.
     pub(super) fn is_member_behind(&self, match_index: Index) -> bool {
         match_index < self.before && (match_index > Index::ZERO || self.has_checked)
     }

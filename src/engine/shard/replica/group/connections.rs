@@ -1,7 +1,8 @@
 //! Handles a new connection to a node that has members of this group.
 //!
-//! While the connection was down, messages may have been lost, and the other node may have restarted or had its disk
-//! rolled back. So the replica discards assumptions about that node, and repeats the messages that its members need.
+//! While the connection was down, messages may have been lost. The other node may also have restarted, or had its disk
+//! rolled back to an older state. So the replica discards its assumptions about that node, and repeats the messages
+//! that the members there need.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::links::peers::Peers;
@@ -10,20 +11,22 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{NodeId, ProcessLife, ReplicaNumber};
 
 impl Group {
-    /// Called when a connection is established to the shard that hosts this group on `node`. If `boot_id` differs from
-    /// the last known value, the node's process has restarted.
+    /// Called when a connection is established to the shard that hosts this group on `node`. `boot_id` identifies the
+    /// current run of that node's process. If it is new to this replica, the node counts as restarted.
     pub(crate) fn on_peer_up<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         node: NodeId,
         boot_id: ProcessLife,
     ) {
+        // The node must prove again that its group with this id is the same group as this one.
         self.stamps.forget(node);
         let numbers = self.members_at(node);
         if let Some(mut leader) = self.as_leader() {
             leader.on_followers_reconnected(&numbers, context.now_ns);
         }
         self.on_members_reconnected(context, &numbers);
+        // The *chain* is the hash of the machine's results, which replicas compare. Its last report may have been lost.
         self.report_chain_again(context, node);
         let has_restarted = self.peer_boot_ids.insert(node, boot_id) != Some(boot_id);
         for number in numbers {
@@ -35,10 +38,10 @@ impl Group {
     }
 
     /// Queues a *reminder* for each member on `node`. A reminder lists the terms and acknowledgements that this replica
-    /// remembers of the member. From it, the member can detect that its disk was rolled back.
+    /// has seen from the member. If the member no longer remembers them, its disk was rolled back.
     ///
-    /// The reminder must precede all other messages. So this function does not call `step`, which would first process
-    /// pending ticks, and these could send messages.
+    /// The reminder must precede all other messages. So this function calls the Raft core directly: `Group::step` would
+    /// first process elapsed timer ticks, which could send messages.
     pub(crate) fn queue_reminders(
         &mut self,
         peers: &mut Peers,
@@ -61,7 +64,8 @@ impl Group {
         there.map(|member| member.number).collect()
     }
 
-    /// Called when the process of `member`'s node has restarted.
+    /// Tells the Raft core that the process of `member`'s node has restarted. If `member` is the group's preferred
+    /// leader, also restarts the delay before leadership is moved to it.
     fn on_member_restart<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -75,11 +79,11 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Notifies the Raft core that `member` is reachable. The core needs to know that in two cases:
+    /// Notifies the Raft core that `member` is reachable. Only two kinds of replica need to know that:
     ///
-    /// * This replica is the leader.
-    /// * This replica is still asking the other members what they remember about it, in order to detect a rollback of
-    ///   its own disk.
+    /// * The leader.
+    /// * A replica whose *recall* is incomplete. It is still asking the other members what they remember about it, to
+    ///   find out whether its own disk was rolled back.
     pub(crate) fn on_connected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,9 +1,9 @@
 //! Drives the Raft core of one replica: passes inputs to it, and executes the effects that it returns.
 //!
 //! The core (the crate `raft`) does no I/O, so this file performs its log writes and sends its messages. Effects are
-//! executed in the order in which they were returned. Writes go into the log's open batch at once. A `Send` may also
-//! leave at once, because the core itself holds back messages that depend on a write that is not yet durable. A leader
-//! sends entries to followers before they are durable on its own disk (section 10.2.1 of the Raft thesis).
+//! executed in the order in which they were returned. A write is added to the log's next disk write. A message need not
+//! wait for the disk here, because the core itself holds back messages that depend on a write that is not yet durable.
+//! A leader sends entries to followers before they are durable on its own disk (section 10.2.1 of the Raft thesis).
 //!
 //! Some work is deferred to the end of the *turn* (one iteration of the shard's event loop), so that it can be batched.
 //! A group requests such work by entering the shard's *ready list*.
@@ -23,8 +23,8 @@ use margay_raft::{
 use margay_types::{Index, ReplicaNumber, Rules, Ticks};
 use smallvec::SmallVec;
 
-/// Once this many bytes wait for the next disk write, `flush` no longer holds appends back, because sending that much
-/// data takes time too.
+/// `flush` may defer sending entries only while fewer than this many bytes wait for the next disk write. More data
+/// takes a while to send, so sending should start at once.
 /// Test: `large_commands_wait_for_no_write`.
 const DEFERRED_BYTES_MAX: usize = 64 << 10;
 
@@ -47,8 +47,8 @@ impl Group {
         self.step_with(context, &[], input)
     }
 
-    /// Works like [`Group::step`], for an input that carries entries. `records` holds these entries, and is written to
-    /// the log as far as the core accepts them.
+    /// Works like [`Group::step`], for an input that carries the entries in `records`. The entries that the core
+    /// accepts are written to the log.
     fn step_with<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -62,8 +62,8 @@ impl Group {
         answer
     }
 
-    /// Calls the Raft core and executes the resulting effects. Unlike `step`, this always puts the group on the ready
-    /// list, so that it sends and applies at the end of the turn.
+    /// Works like `step`, but always puts the group on the ready list. At the end of the turn, the group then sends its
+    /// pending messages and applies committed entries.
     pub(crate) fn call_core<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -78,7 +78,7 @@ impl Group {
     }
 
     /// Called when an alarm of this group fires. Lets the core process the elapsed ticks, and sets the next alarm. An
-    /// idle group may become quiescent instead, which means that it stops its heartbeats and its alarm.
+    /// idle group may become *quiescent* instead: it then sends no heartbeats and has no alarm.
     pub(crate) fn on_alarm<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.alarm_tick != context.alarms.tick() {
             // This alarm is stale: the group's alarm has been changed since it was set.
@@ -105,8 +105,9 @@ impl Group {
         }
     }
 
-    /// Returns the next tick at which the core has a deadline, or `u64::MAX` if the group needs no alarm. A leader is
-    /// also due at the next tick at which all leaders of the shard send their heartbeats together.
+    /// Returns the tick for which the alarm is needed, normally the core's next deadline. A leader may need it earlier,
+    /// because all leaders of a shard send their heartbeats at the same tick. Returns `u64::MAX` if the group is
+    /// quiescent or *set aside* (quarantined).
     fn due_tick<S: Environment>(&self, context: &ShardContext<S>) -> u64 {
         if self.quiescence.is_quiescent() || self.is_set_aside() {
             return u64::MAX;
@@ -133,8 +134,11 @@ impl Group {
         self.alarm_tick = u64::MAX;
     }
 
-    /// Enables the core's detection of disk rollbacks and of diverged logs. Each is enabled only if the cluster version
-    /// guarantees that all nodes understand its messages.
+    /// Enables two checks in the core, each only if the cluster version (`rules`) guarantees that all nodes understand
+    /// its messages:
+    ///
+    /// * From `Rules::HEALING` on, the core detects disks that were rolled back.
+    /// * From `Rules::MEMBERS` on, it also compares *lineages*, which reveal diverged logs.
     pub(crate) fn enable_log_checks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() >= Rules::MEMBERS {
             self.step(context, Replica::enable_lineages);
@@ -199,8 +203,7 @@ impl Group {
         }
     }
 
-    /// Notifies the core that the disk has not completed a write of any group for `stalled` ticks. A leader may then
-    /// step down.
+    /// Notifies the core that the shard's disk has completed no write for `stalled` ticks. A leader may then step down.
     pub(crate) fn on_stalled_disk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -223,8 +226,8 @@ impl Group {
     /// Sends the messages that the inputs of this turn have made possible, and sets the alarm. Called at the end of the
     /// turn.
     ///
-    /// If the new entries have to wait for the local disk anyway, sending may be deferred. The entries of one disk
-    /// write then share one append. This costs little, because a follower could not begin its write any sooner than the
+    /// Sending may be deferred while new entries wait for the next local disk write. All entries of that write then go
+    /// out in one append. This adds little latency, because a follower could not begin its write any sooner than the
     /// leader.
     pub(crate) fn flush<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
@@ -253,7 +256,9 @@ impl Group {
         } else {
             self.execute(context, effects, received);
         }
-        // If the role changed earlier in this turn, the alarm may not have been set for the new role yet.
+        // Setting the alarm can be skipped if inputs only postpone the core's deadline. But do not skip it if the group
+        // was already on the ready list. Its role may have changed earlier in this turn, and the alarm may still be
+        // that of the old role.
         let may_be_due_sooner =
             self.ready_flags.sends() || !self.replica.inputs_only_postpone_due();
         if !sends && may_be_due_sooner {
@@ -301,8 +306,8 @@ impl Group {
         context.effects = effects;
     }
 
-    // If this were inlined, the setup of all match arms would be hoisted out of the caller's loop, which usually
-    // handles only one effect.
+    // Not inlined, because the compiler would move the setup of all match arms before the caller's loop. That is
+    // wasteful, as the loop usually handles only one effect.
     #[inline(never)]
     fn execute_one<S: Environment>(
         &mut self,
@@ -318,6 +323,8 @@ impl Group {
                 context.fail_on_error(written);
                 context.hurry_write();
             }
+            // `memory` is what this replica remembers of the other members, not RAM. With lineages, it needs a newer
+            // disk format. The write is optional, and is dropped if that format is not in effect yet.
             Effect::SaveMemory { ref memory } => {
                 let is_new = self.replica.compares_lineages();
                 let waits = is_new && !context.format.request(Rules::MEMBERS);
@@ -387,6 +394,7 @@ impl Group {
             .then(|| context.log.last(self.id()).term);
         let written = context.log.append_all_received(new, write);
         context.fail_on_error(written);
+        // The start of a new term depends on its first entry, so write that entry without the usual delay.
         if term_before.is_some_and(|it| it < context.log.last(self.id()).term) {
             context.hurry_write();
         }
@@ -405,7 +413,8 @@ impl Group {
     }
 
     /// Sends entries to a follower from the log's cache. If the follower is far behind, or the entries are only on
-    /// disk, passes the request to `catch_up`, which sends them at a limited rate.
+    /// disk, leaves them to `catch_up`, which sends at a limited rate. `cached` remembers the last lookup in the cache,
+    /// for reuse with the next follower.
     #[inline(never)]
     fn send_append<S: Environment>(
         &mut self,

@@ -27,6 +27,8 @@ impl Group {
         );
     }
 
+    /// Asserts that the state machine, the Raft core and the log agree. For example, the machine must not be ahead of
+    /// the commit index, and the log must not have dropped an unapplied entry.
     fn check_indexes(&self) {
         let group = self.id();
         let (applied, commit) = (
@@ -59,6 +61,9 @@ impl Group {
         );
     }
 
+    /// Asserts that the leader's state exists exactly while the Raft core leads. Also asserts that the leader's waiting
+    /// requests are bounded in number, and refer to unapplied entries of the log. While the machine runs, their
+    /// sessions must be open.
     fn check_leader(&self) {
         let group = self.id();
         let led = self.replica.is_leader().then(|| self.replica.term());
@@ -98,8 +103,11 @@ impl Group {
         );
     }
 
-    /// Asserts that applying is not stuck. A group that can apply entries must be scheduled to do so. If a group waits
-    /// for a disk read or for a rebuild of its machine, that work must be in progress.
+    /// Asserts that applying is not stuck:
+    ///
+    /// * A group that can apply entries is scheduled to do so.
+    /// * If the group waits for entries from disk, the shard has a read in progress.
+    /// * The group waits for a rebuild of its machine exactly while a rebuild is in progress.
     fn check_applying<S: Environment>(&self, context: &ShardContext<S>) {
         let group = self.id();
         assert!(
@@ -117,8 +125,12 @@ impl Group {
         );
     }
 
-    /// Asserts that the group's alarm fires no later than the next deadline of the Raft core. A quiescent group (an
-    /// idle group without heartbeats) needs no alarm, but must have committed all its entries.
+    /// Asserts that the group's alarm (its wake-up timer) fires no later than the next deadline of the Raft core. Three
+    /// kinds of group are exempt:
+    ///
+    /// * A group that is scheduled to send, because sending sets the alarm.
+    /// * A group that is *set aside* (quarantined).
+    /// * A *quiescent* group, which is idle and sends no heartbeats. It must have committed all its entries.
     fn check_alarm<S: Environment>(&self, context: &ShardContext<S>) {
         if self.ready_flags.sends() || self.is_set_aside() {
             return;
@@ -145,8 +157,9 @@ impl Group {
         );
     }
 
-    /// Asserts that the group's periodic work is scheduled: the refresh or expiry of sessions, and all tasks that are
-    /// due.
+    /// Asserts that the group will check its sessions in time, and that the shard will visit the group if a periodic
+    /// task is due that prevents quiescence. Asserts nothing while the group has unapplied entries or is scheduled to
+    /// apply.
     fn check_housekeeping<S: Environment>(&self, context: &ShardContext<S>) {
         if self.ready_flags.applies() || self.machine.host.applied_index() < self.tail.last {
             return;

@@ -1,10 +1,10 @@
 //! Holds the state that only a leader has, and provides [`Leader`], the view through which leader-only code accesses a
 //! group.
 //!
-//! A replica can lose its leadership with any input to the Raft core. So code that checks the role once could go on to
-//! act as a leader when it no longer is. To prevent this, most leader-only code is a method of `Leader`. This view can
-//! propose entries, but cannot pass other inputs to the core. So the replica stays the leader while the view exists.
-//! After passing an input, the caller has to obtain a new view from the `Group`:
+//! Any input to the Raft core can end a replica's leadership. Code that checks the role only once could therefore act
+//! as a leader after it has stepped down. To prevent this, most leader-only code is in methods of `Leader`. This view
+//! can propose entries, but cannot pass other inputs to the core, so the replica stays the leader while the view
+//! exists. After passing an input, the caller has to obtain a new view from the `Group`:
 //!
 //! ```text
 //!   as_leader         a Leader, or None
@@ -61,7 +61,8 @@ pub(crate) struct Leader<'a> {
     pub(crate) checkpoints: &'a Checkpoints,
     pub(crate) identity: &'a Identity,
     members: &'a Members,
-    /// Which other nodes are known to mean the same group by this id.
+    /// Which nodes have reported the same *stamp* for this group. A stamp tells apart different groups that were given
+    /// the same id.
     stamps: &'a PeerStamps,
     pub(super) tail: &'a mut LogTail,
     pub(super) listeners: &'a mut Listeners,
@@ -98,9 +99,10 @@ impl LeadingCore<'_> {
 pub(crate) struct LeaderState {
     /// The term in which this replica leads.
     pub(super) term: Term,
-    /// The pause in appending that a point-in-time backup has requested, if any.
+    /// The pause in appending entries that a point-in-time backup has requested, if any.
     pub(crate) hold: BackupHold,
-    /// Tracks whether a quorum of the group still has the state in memory.
+    /// Tracks whether a quorum of the members still has the machine's state loaded. A member that runs out of memory
+    /// may unload it.
     pub(crate) holders: StateHolders,
     /// The clock that provides the log time of new entries.
     pub(super) clock: LogClock,
@@ -112,24 +114,24 @@ pub(crate) struct LeaderState {
     pub(super) sequencing: Sequencing,
     /// The keep-alives that are not logged yet. The leader logs them together in its next *refresh entry*.
     pub(super) keep_alives: KeepAlives,
-    /// The index of the last housekeeping entry (such as an expiry, a checkpoint or new settings) that this leader
-    /// appended. The next such entry waits until this entry is applied.
+    /// The index of the last *housekeeping entry* that this leader appended, such as a session expiry, a checkpoint or
+    /// new settings. The next housekeeping entry is appended only after this one is applied.
     pub(super) housekeeping: Index,
-    /// The index of the last tick, an empty entry that lets timers fire. It is tracked separately from `housekeeping`,
-    /// so that busy timers do not delay a checkpoint.
+    /// The index of the last *tick entry*, an empty entry that lets timers fire. It is tracked separately from
+    /// `housekeeping`, so that busy timers do not delay a checkpoint.
     pub(super) tick: Index,
     /// The index of the last refresh entry. It is tracked separately from `housekeeping`, so that frequent refreshes do
     /// not delay a checkpoint.
     pub(super) refresh: Index,
-    /// The log time at which this leader began to serve sessions. Set only if that was long after it appended the first
-    /// entry of its term. This delay does not count towards the expiry of sessions.
+    /// The log time at which this leader applied the first entry of its term, and so began to serve sessions. `None`
+    /// unless that was long after it appended the entry. The delay then does not count towards the expiry of sessions.
     pub(super) serving_since: Option<LogTime>,
     /// The log time before which this leader expires no session.
     pub(super) expires_from: LogTime,
-    /// The waiting requests for proof that a session is still alive.
+    /// The requests that wait for proof that their session is still alive.
     pub(super) renewals: Renewals,
-    /// The last commit index that was announced ahead of the next heartbeat. Such an announcement goes to the followers
-    /// from which clients receive events.
+    /// The last commit index that was sent early, without waiting for a heartbeat. It is sent to followers that deliver
+    /// events to clients.
     pub(super) notified_commit: Index,
     /// Earlier samples of the commit index, which reveal lagging members and stalled commits.
     commit_progress: CommitProgress,
@@ -141,7 +143,7 @@ pub(crate) struct LeaderState {
     pub(crate) kept: KeptProgress,
     /// The hashes of results that members have reported, which reveal a diverged machine.
     pub(crate) chains: ChainReports,
-    /// This leader's record of the entries that tell the machine to skip a failed callback.
+    /// The *skip entries* that this leader appends. Such an entry tells the machine to skip a failed callback.
     pub(crate) skips: AppendedSkips,
     pub(crate) reconfiguration: Reconfiguration,
     /// The start times of recent rounds of heartbeats, from which the lease is computed.
@@ -188,8 +190,7 @@ impl Group {
     }
 
     /// Restarts the leader's clock from the highest log time in the log. Called after the machine was rebuilt or
-    /// reloaded. No client could be served meanwhile, so that period does not count as log time, just like a period
-    /// without a leader.
+    /// reloaded. No client could be served meanwhile, so that period must not count as log time.
     pub(crate) fn resume_log_time<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(state) = &mut self.leader {
             state.clock = LogClock::new(self.tail.time_max, context.observed);
@@ -217,14 +218,17 @@ impl Group {
         state.is_some_and(|state| self.machine.host.term() == state.term)
     }
 
-    /// Returns whether `is_steady` holds, and no point-in-time backup is in progress or being prepared. A change of
-    /// leader or members would spoil such a backup.
+    /// Returns whether `is_steady` holds, and no point-in-time backup is in progress or being prepared. Such a backup
+    /// would be spoiled by a change of leader or members.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_steady() && !self.leader_state().is_some_and(|it| it.hold.is_active())
     }
 
-    /// Returns whether this replica is a leader that has applied an entry of its own term and whose machine runs, with
-    /// no leadership transfer or membership change in progress.
+    /// Returns whether all of these hold:
+    ///
+    /// * This replica is the leader, and has applied an entry of its own term.
+    /// * Its machine is running.
+    /// * No leadership transfer or membership change is in progress.
     pub(crate) fn is_steady(&self) -> bool {
         self.has_applied_own_term()
             && self.machine.state.is_running()
@@ -280,8 +284,8 @@ impl Group {
         self.evict_listeners(context, &refusal, |route| route != EventRoute::Reader);
     }
 
-    /// Derives each session's next sequence number from the commands in the unapplied part of the log. If that part is
-    /// not entirely in memory, the numbers stay unknown until it has been applied.
+    /// Derives each session's next sequence number from the commands in the log's *tail*, its unapplied entries. If the
+    /// tail is not entirely in memory, the numbers stay unknown until it has been applied.
     fn sequencing_of_tail<S: Environment>(&self, context: &ShardContext<S>) -> Sequencing {
         let (applied, last) = (self.machine.host.applied_index(), self.tail.last);
         let applied = if mutant::is(Mutant::NextFromTableAlone) {
@@ -319,13 +323,14 @@ impl Group {
         Sequencing::from_tail(commands.into_iter())
     }
 
-    /// Transfers leadership to another voter, if this replica is the leader and a candidate exists.
+    /// Transfers leadership to another voter. Does nothing if this replica is not the leader, is already transferring,
+    /// or finds no candidate.
     ///
-    /// A candidate must have responded recently, must satisfy `is_fit`, and must not be fenced (excluded from quorums
-    /// after a data loss). Candidates are ranked by these criteria, in order:
+    /// A candidate must have responded recently, and must satisfy `is_fit`. It must not be *fenced* (excluded from
+    /// quorums after a data loss). Candidates are ranked by these criteria, in order:
     ///
-    /// 1. The candidate can serve at once.
-    /// 2. Its node is not giving up its leaderships.
+    /// 1. The candidate can serve clients at once.
+    /// 2. Its node is not *shedding* (giving up its leaderships).
     /// 3. It has the highest match index.
     pub(crate) fn hand_over<S: Environment>(
         &mut self,
@@ -382,9 +387,9 @@ impl Leader<'_> {
         self.machine.head(self.replica.term())
     }
 
-    /// Returns whether this leader has applied an entry of its own term. Only then may it answer that something does
-    /// *not* exist, such as a session or an output. Before that, an unapplied entry of an earlier term may still create
-    /// it.
+    /// Returns whether this leader has applied an entry of its own term. Only then may it tell a client that a session
+    /// or an output does *not* exist. Until then, an unapplied entry of an earlier term may still create that session
+    /// or output.
     pub(crate) fn has_applied_own_term(&self) -> bool {
         self.machine.host.term() == self.state.term
     }
@@ -406,16 +411,16 @@ impl Leader<'_> {
         stamped
     }
 
-    /// Samples the commit index. Members whose logs still lack this index at the next call count as behind from then
-    /// on.
+    /// Records the current commit index. After the next call, a member that still lacks the entries up to this index
+    /// counts as behind.
     pub(crate) fn note_commit(&mut self) {
         self.state
             .commit_progress
             .note_commit(self.replica.commit_index(), self.tail.last);
     }
 
-    /// Called when the machine was reset to an earlier state. Until the machine has applied the current log again, the
-    /// leader appends no session commands, housekeeping entries or ticks.
+    /// Stops the leader from appending session commands, housekeeping entries and tick entries until the machine has
+    /// applied the whole current log. Called after the machine was replaced by one with an earlier state.
     pub(crate) fn block_until_replayed(&mut self) {
         self.state.sequencing = Sequencing::waiting(self.tail.last);
         self.state.housekeeping = self.tail.last;
@@ -452,7 +457,8 @@ impl Leader<'_> {
 }
 
 impl LeaderState {
-    /// Creates the state for the start of a term. `inherited` is the highest log time in the log.
+    /// Creates the state for the start of a term. `inherited` is the highest log time in the log, and `observed` is the
+    /// shard's current time.
     fn new(
         term: Term,
         inherited: LogTime,

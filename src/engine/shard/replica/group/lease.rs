@@ -1,14 +1,13 @@
 //! Computes when a leader's lease ends. During its lease, a leader can answer `BoundedLinearizable` queries without
 //! contacting a quorum.
 //!
-//! The leader numbers its heartbeats and appends in *rounds*. A follower that confirms a round neither votes nor
-//! campaigns until an election timeout has passed. The Raft core knows which rounds a quorum has confirmed, but has no
-//! clock. So this file records when each round started, and the lease counts from that time:
+//! The leader numbers its heartbeats and appends in *rounds*. By confirming a round, a follower *promises* not to help
+//! elect another leader for one election timeout, unless the leader itself transfers leadership. The lease lasts while
+//! a quorum is bound by such promises.
 //!
-//! ```text
-//!   leader     round starts ───────────────── lease ─────────────────┤ margin for clock drift
-//!   follower        └──> receives it, and does not vote for one election timeout ──┤
-//! ```
+//! The Raft core knows which rounds each member has confirmed, but has no clock. So this file records when each round
+//! started. The leader counts a promise from that time, which is before the follower received the round. It also
+//! subtracts a margin for clock drift.
 //!
 //! Two rules keep the lease safe:
 //!
@@ -27,7 +26,7 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Ticks};
 use std::collections::VecDeque;
 
-/// The number of ticks by which a follower's election timeout may end early. Right after hearing from its leader, a
+/// The number of timer ticks by which a follower's promise may end early. Right after hearing from its leader, a
 /// follower may count three ticks at once: the current tick and two overdue ticks.
 const LEASE_EARLY_TICKS: u32 = 3;
 /// The maximum number of start times that a leader stores. The stored times are far enough apart that the oldest is
@@ -38,13 +37,14 @@ const LEASE_STARTS_MAX: usize = 32;
 /// The start times of the recent rounds of one term.
 #[derive(Debug, Default)]
 pub(super) struct RoundStarts {
-    /// Pairs of a round and a time, both ascending. Neither that round nor any later round started before that time.
+    /// Pairs of a round and a time, both ascending. The time is a lower bound for the start of that round and of all
+    /// later rounds.
     starts: VecDeque<(Round, u64)>,
 }
 
 impl RoundStarts {
-    /// Records `now_ns` as the earliest possible start of the round `next`. To save space, a round that starts within
-    /// `spacing_ns` of the last recorded time shares that time.
+    /// Records `now_ns` as the earliest possible start of the round `next`. To save space, nothing is added within
+    /// `spacing_ns` of the last recorded time. That earlier time then serves for `next` too.
     fn note(&mut self, next: Round, now_ns: u64, spacing_ns: u64) {
         match self.starts.back_mut() {
             Some((round, at_ns)) if *round == next => *at_ns = now_ns,
@@ -58,9 +58,9 @@ impl RoundStarts {
         }
     }
 
-    /// Returns the time until which a member that has confirmed `round` will not help to elect another leader.
-    /// `sticky_ticks` is how long the member refuses to vote after it has heard from the leader, as reported by that
-    /// member. Returns 0 if the start of the round is unknown.
+    /// Returns the time until which the leader can rely on the promise of a member that has confirmed `round`.
+    /// `sticky_ticks` is the length of the promise, as reported by that member. Returns 0 if the start of the round is
+    /// unknown.
     fn sticky_until_ns(&self, round: Round, sticky_ticks: Ticks) -> u64 {
         let start = self.starts.iter().rfind(|(first, _)| *first <= round);
         let ticks = u64::from(sticky_ticks.number().saturating_sub(LEASE_EARLY_TICKS));
@@ -71,8 +71,9 @@ impl RoundStarts {
 }
 
 impl Group {
-    /// Returns the index that a linearizable read must reflect, if this replica is a leader with a valid lease. Also
-    /// records a start time for the next round. Must be called after the request has arrived.
+    /// Returns the commit index if this replica is a leader with a valid lease. A linearizable query can be answered
+    /// once that index is applied. Also records a start time for the next round. Must be called after the query has
+    /// arrived.
     pub(super) fn index_by_lease<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -101,6 +102,7 @@ impl Group {
         }
     }
 
+    /// Records the current time as the earliest start of the next round. Does nothing on a follower.
     fn note_round_start<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let (Some(leader), Some(next)) = (&mut self.leader, self.replica.next_round()) {
             let spacing_ns = context.timing.election_ticks() * TICK_NS / LEASE_STARTS_MAX as u64;
@@ -108,8 +110,8 @@ impl Group {
         }
     }
 
-    /// Injects a bug for mutation tests: a response moves the start of its round to the present. Does nothing unless
-    /// that mutant is enabled.
+    /// Injects a bug for mutation tests: when a heartbeat response arrives, sets the start time of its round to
+    /// `now_ns`. Does nothing unless that mutant is enabled.
     pub(super) fn inject_late_round_start(&mut self, message: &margay_raft::Message, now_ns: u64) {
         if let margay_raft::Message::HeartbeatResponse(answer) = message
             && let Some(leader) = &mut self.leader

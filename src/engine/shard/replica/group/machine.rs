@@ -1,10 +1,10 @@
 //! Holds one instance of a group's state machine, and handles its replacement and its failure.
 //!
-//! A replica gets a new instance when, for example, it installs the state of another member or reloads its own
-//! checkpoint. Some bookkeeping is valid for only one instance. It belongs in [`MachineInstance`], which is replaced as
-//! a whole, so that no code has to remember to reset it.
-//!
 //! The machine runs inside a `Host`, which adds sessions, timers and events.
+//!
+//! A replica gets a new instance when, for example, it installs the state of another member or reloads its own
+//! checkpoint. Some bookkeeping is valid for only one instance. That bookkeeping lives in [`MachineInstance`], which is
+//! replaced as a whole, so that no code has to remember to reset it.
 
 use crate::limits::INLINE_DROP_BYTES_MAX;
 use crate::shard::parts::Environment;
@@ -29,8 +29,8 @@ use margay_wire::refusal::Refusal;
 /// The order of the fields is the memory layout. The fields that every command needs come first.
 #[repr(C)]
 pub(crate) struct MachineInstance {
-    /// Whether the next session refresh, session expiry or timer may have become due sooner. If so, that work must be
-    /// rescheduled.
+    /// Whether the next deadline of a session or a timer may have moved closer. If so, `schedule_housekeeping` must
+    /// compute that deadline again.
     pub(super) are_sessions_dirty: bool,
     /// The conditions that make the next checkpoint due.
     pub(crate) triggers: CheckpointTriggers,
@@ -43,13 +43,15 @@ pub(crate) struct MachineInstance {
     pub(crate) host: Host,
     /// The last applied configuration and its log index. A checkpoint of the current state contains this configuration.
     pub(crate) applied_configuration: (Index, Configuration),
-    /// The state for reporting a hash of the machine's results, which reveals a diverged machine.
+    /// The state for reporting the *chain*, a hash of the machine's results. Replicas compare chains to detect a
+    /// diverged machine.
     pub(crate) chain: OwnChain,
     /// Statistics of the entries that took too long to apply.
     pub(crate) slow: SlowEntries,
 }
 
 impl MachineInstance {
+    /// Wraps `host` as a running machine. `last` is the last index of the log, up to which the machine must replay.
     pub(super) fn new(
         host: Host,
         applied_configuration: (Index, Configuration),
@@ -68,8 +70,8 @@ impl MachineInstance {
         }
     }
 
-    /// Returns whether the machine is not running, for any reason except that it is still being built from its
-    /// checkpoint after startup.
+    /// Returns whether the machine is not running. A machine that is still being built from its checkpoint after
+    /// startup does not count as stopped.
     pub(crate) fn has_stopped(&self) -> bool {
         !self.state.is_running() && !self.state.is_being_built()
     }
@@ -83,7 +85,7 @@ impl MachineInstance {
         }
     }
 
-    /// Returns the refusal for a session that is not open, which tells the client why.
+    /// Returns the refusal that tells a client why its session is not open.
     pub(super) fn no_session_refusal(&self, session: SessionId) -> Refusal {
         if self
             .host
@@ -92,6 +94,7 @@ impl MachineInstance {
         {
             return Refusal::SessionExpired;
         }
+        // The sequence number is a dummy. Only the answer about the session matters.
         match self.host.outcome(session, SequenceNumber::new(0)) {
             Outcome::NoSession(code) => {
                 refusal_of(code, &[]).expect("a code that says why a session is missing")
@@ -101,7 +104,7 @@ impl MachineInstance {
     }
 }
 
-/// Periodically tries to transfer leadership away from a replica whose machine has stopped or is replaying the log.
+/// Periodically tries to keep leadership away from a replica whose machine is not running or is replaying the log.
 impl Task for MachineInstance {
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         (group.is_leading() && !group.machine.state.is_running()) || group.is_replaying()
@@ -132,6 +135,7 @@ impl Group {
         let bytes_before = self.state_bytes();
         let machine = MachineInstance::new(host, configuration, self.replica.last_index());
         let before = std::mem::replace(&mut self.machine, machine);
+        // Only a group that was restored from a backup has a *seed*. Its machine is closed until an entry opens it.
         self.apply_seed();
         let is_open = |session| self.machine.host.session(session).is_some();
         context.attachments.retain_sessions(self.id, is_open);
@@ -144,9 +148,8 @@ impl Group {
         context.drop_host(before.host, bytes_before);
     }
 
-    /// Called when the machine has stopped. On a leader, the commands that wait for their entries are refused with
-    /// `StoppedMachine`. Other replicas may still apply these entries, so a client can learn the outcome from the next
-    /// leader.
+    /// Called when the machine has stopped. A leader refuses its waiting commands with `StoppedMachine`. Other replicas
+    /// may still apply those commands, so a client can learn the outcome from the next leader.
     pub(crate) fn on_stopped<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -155,8 +158,8 @@ impl Group {
         self.enter_state(context, MachineState::of(stopped));
     }
 
-    /// Puts the machine into `state`, which must not be `Running`, and stops serving clients. If the state is a problem
-    /// that operators should know about, also writes a line to the node's log.
+    /// Calls `stop_serving` with `state`, which must not be `Running`. If the state is a problem that operators should
+    /// know about, also writes a line to the node's diagnostic log.
     pub(crate) fn enter_state<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -169,7 +172,7 @@ impl Group {
     }
 
     /// Puts the machine into `state`, which must not be `Running`, and stops serving clients. Unlike `enter_state`,
-    /// this does not report the state in the node's log.
+    /// this does not report the state to operators.
     pub(crate) fn stop_serving<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -179,6 +182,7 @@ impl Group {
         if matches!(state, MachineState::Unloaded(_)) {
             self.on_unloaded(context);
         }
+        // The machine has applied an entry that it should have skipped, so its state must not be saved.
         if matches!(&state, MachineState::Failed(it) if it.reason == StopReason::SkipCameLate) {
             self.cancel_checkpoint(context);
         }
@@ -218,8 +222,7 @@ impl Group {
     }
 
     /// If this replica leads but its machine is not running, transfers leadership to a member whose machine is running.
-    /// The group can make no progress under a leader that applies nothing. If there is no such member, this replica
-    /// remains the leader.
+    /// If there is no such member, this replica remains the leader, although it can apply nothing.
     pub(crate) fn hand_over_if_stopped<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.machine.state.is_running() {
             self.hand_over(context, |member| member.applies);
@@ -228,9 +231,10 @@ impl Group {
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Drops a host whose state takes about `bytes`, without blocking the shard for long. For a large state, this first
-    /// takes a snapshot that shares the host's data. Once the host is dropped, the snapshot holds the last references,
-    /// and it is dropped on another thread.
+    /// Drops a host whose state takes about `bytes`, without blocking the shard for long.
+    ///
+    /// For a large state, this first takes a snapshot (`freeze`) that shares the host's data. Dropping the host then
+    /// only releases references. The snapshot is dropped on another thread, which frees the data.
     pub(crate) fn drop_host(&mut self, mut host: Host, bytes: u64) {
         let frozen =
             (bytes >= INLINE_DROP_BYTES_MAX).then(|| (host.freeze(), host.live().cloned()));

@@ -1,12 +1,15 @@
 //! Describes whether a replica's state machine is running, and if not, why.
 //!
-//! The reason determines which refusal clients get, and what is reported to operators. These are the usual transitions:
+//! The reason determines which refusal clients get, and what is reported to operators. A machine usually returns to
+//! `Running` as follows:
 //!
 //! ```text
-//!   AwaitingState ─┐
-//!   BeingBuilt ────┴─> Running <─┬─> Unloaded       until its checkpoint or the leader's state fits into memory
-//!                                ├─> EntriesLost    until a member sends the missing entries
-//!                                └─> Failed         until an operator skips the entry, or the leader sends its state
+//!   state           lasts until
+//!   AwaitingState   another member has sent the machine's state
+//!   BeingBuilt      the checkpoint has been read
+//!   Unloaded        the checkpoint or the leader's state fits into memory
+//!   EntriesLost     a member sends the missing entries
+//!   Failed          an operator skips the failed entry, or the leader sends its state
 //! ```
 //!
 //! A machine may keep log entries as part of its state (*kept entries*). After a restore from a checkpoint, it must be
@@ -19,8 +22,8 @@ use margay_machine::{StopReason, Stopped};
 use margay_types::GroupId;
 use margay_wire::refusal::Refusal;
 
-/// The state of a replica's machine. Each variant except `Running` holds a `Stopped`, with the log index at which the
-/// machine stands and a message for operators.
+/// The state of a replica's machine. Each variant except `Running` holds a `Stopped`, which has the log index at which
+/// the machine stopped and a message for operators.
 #[derive(Debug)]
 pub(crate) enum MachineState {
     Running,
@@ -37,8 +40,8 @@ pub(crate) enum MachineState {
 }
 
 impl MachineState {
-    /// Chooses the variant that fits `stopped`. [`Stopped`] is part of the released API and does not name these states,
-    /// so they are derived from its contents. The result is never `Running` or `EntriesLost`.
+    /// Chooses the variant that fits `stopped`. [`Stopped`] belongs to the public API and has no field for these
+    /// states, so they are inferred from its contents. The result is never `Running` or `EntriesLost`.
     pub(crate) fn of(stopped: Stopped) -> Self {
         match Box::new(stopped) {
             it if it.awaits_state() => Self::AwaitingState(it),
@@ -64,6 +67,7 @@ impl MachineState {
         )
     }
 
+    /// Returns whether the machine has failed because this binary cannot run the group.
     pub(crate) fn is_unsupported_by_binary(&self) -> bool {
         matches!(self, Self::Failed(it) if it.reason == StopReason::Refused)
     }

@@ -1,7 +1,8 @@
 //! Maps the members of a group to their nodes, in order to address outgoing messages and validate incoming messages.
 //!
-//! The current Raft configuration has the same mapping, but behind three pointers. With a thousand groups, those cache
-//! misses would be most of the cost of a heartbeat. So `Members` keeps a copy inside the `Group` struct.
+//! The current Raft configuration has the same mapping, but reaching it means following three pointers. With a thousand
+//! groups, the resulting cache misses would be most of the cost of a heartbeat. So `Members` keeps a copy inside the
+//! `Group` struct.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::links::peers::Route;
@@ -67,6 +68,7 @@ impl Members {
     }
 }
 
+/// Returns the node of the member `number`. The number 0 marks unused slots, and is never found.
 fn find(slots: &[(ReplicaNumber, NodeId)], number: ReplicaNumber) -> Option<NodeId> {
     let is_valid = number != ReplicaNumber::new(0);
     let mut slots = slots.iter();
@@ -80,7 +82,8 @@ pub(crate) struct Routing<'a> {
     pub(super) group: GroupId,
     pub(super) replica: &'a Replica,
     pub(super) members: &'a Members,
-    /// Which other nodes are known to mean the same group by this id.
+    /// Which nodes have reported the same *stamp* for this group. A stamp tells apart different groups that were given
+    /// the same id.
     pub(super) stamps: &'a PeerStamps,
 }
 
@@ -99,8 +102,8 @@ impl Routing<'_> {
         }
     }
 
-    /// Returns the node of a member, or of the most recent unknown sender. Returns `None` if this replica is
-    /// quarantined (*set aside*) because the cluster does not know its group.
+    /// Returns the node of `number`, which may be a member or the most recent unknown sender. Returns `None` for any
+    /// other number. Also returns `None` while this replica is *set aside* (quarantined), so that it sends nothing.
     pub(crate) fn node_of(&self, number: ReplicaNumber) -> Option<NodeId> {
         if self.stamps.is_aside() {
             return None;
@@ -155,11 +158,11 @@ impl Group {
     /// Returns whether this replica may process a message that arrived from `node`. That requires:
     ///
     /// * The message is addressed to this replica.
-    /// * On `node`, the group id refers to the same group as here. Ids alone do not prove that; see `PeerStamps`.
+    /// * On `node`, the group id refers to the same group as here. `PeerStamps::is_same` decides that.
     /// * If the sender is a known member, `node` is that member's node.
     ///
-    /// This is not a pure check. A replica that is behind may not know the sender yet. It then accepts the message, and
-    /// stores the sender's node in `unknown_sender` for the response.
+    /// A replica that is behind may not know the sender yet. It then accepts the message, and stores the sender's node
+    /// in `unknown_sender`, so that it can respond.
     pub(crate) fn accepts(&mut self, envelope: &Envelope, node: NodeId) -> bool {
         if envelope.to != self.replica.number() || !self.stamps.is_same(node) {
             return false;
@@ -171,8 +174,8 @@ impl Group {
         known.is_none_or(|known| known == node)
     }
 
-    /// Returns `from`, unless a mutation test is injecting a bug. The bug attributes each message to the first member
-    /// on the sender's node.
+    /// Returns the member to which a message from `from` is attributed. That is `from` itself, unless a mutation test
+    /// is injecting a bug. The bug attributes the message to the first member on the sender's node.
     pub(crate) fn counted_as(&self, from: ReplicaNumber) -> ReplicaNumber {
         if !mutant::is(Mutant::CountedByNode) {
             return from;

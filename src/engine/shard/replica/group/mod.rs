@@ -1,23 +1,23 @@
 //! Runs one replica of a Raft group, and serves its commands, queries, sessions and events.
 //!
 //! The crate `raft` decides what is committed, and the crate `machine` computes the results, but neither does any I/O.
-//! [`Group`] owns a Raft core and a state machine, and connects them to the shard's log, peers and clients. The files
+//! [`Group`] owns a Raft core and a state machine, and connects them to the shard's log, peers and clients. The modules
 //! of this folder add its methods:
 //!
-//! ```text
-//!   command   proposals ──> admission ──> driver ──> log, followers
-//!   entry     driver (executes Raft's effects) ──> applying ──> machine ──> answers, events
-//!   query     queries ──> lease or quorum ──> reads
-//!   session   sessions, renewals, session_list; readers for sessions at followers
-//! ```
+//! * A command is checked and appended by `proposals` and `admission`.
+//! * `driver` executes the Raft core's effects: it writes the log and sends messages.
+//! * `applying` passes committed entries to the state machine. `answers` and `events` send the results to clients.
+//! * A query is accepted by `queries`, possibly with the help of `lease`, and waits in `reads`.
+//! * `sessions`, `renewals` and `session_list` manage sessions on the leader. `readers` serves sessions on followers.
 //!
-//! Most code that only a leader may run is a method of [`leader::Leader`].
+//! Most code that only a leader may run is in methods of [`leader::Leader`].
 //!
-//! Invariants, which `invariants` asserts:
+//! The module `invariants` asserts the following:
 //!
-//! * Only committed entries are applied, and the log is not truncated at the front beyond the applied index.
+//! * Only committed entries are applied.
+//! * Log compaction drops only applied entries.
 //! * The group has a `LeaderState` exactly while the Raft core is the leader, and for the same term.
-//! * A group that can apply entries is on the shard's ready list, so that the work is not forgotten.
+//! * A group that can apply entries is on the shard's *ready list*, the list of groups that have work to do.
 //! * The numbers of waiting commands and waiting queries are bounded.
 
 pub(crate) mod admission;
@@ -78,8 +78,8 @@ use std::collections::BTreeMap;
 
 pub(crate) use table::Groups;
 
-/// One replica of a Raft group, with its state machine. Many fields hold the state of a feature, such as checkpoints,
-/// and have a type whose contents are private to that feature's module.
+/// One replica of a Raft group, with its state machine. Many fields hold the state of one feature, such as checkpoints,
+/// and are defined in that feature's module.
 ///
 /// The order of the fields is the memory layout. The fields that every heartbeat needs come first, next to each other.
 #[repr(C, align(64))]
@@ -88,17 +88,19 @@ pub(crate) struct Group {
     ready_flags: ReadyFlags,
     /// Whether the group can apply entries, or what it is waiting for.
     load_state: LoadState,
-    /// Whether the group is already listed for periodic housekeeping.
+    /// Whether the group is already scheduled for the shard's next round of periodic tasks.
     pub(super) next_visit: NextVisit,
-    /// The last tick of the shard that the Raft core has processed.
+    /// The last tick of the shard's clock that the Raft core has processed.
     counted_tick: u64,
-    /// The tick at which the shard must next let the Raft core process its ticks, or `u64::MAX` if no alarm is set.
+    /// The tick at which the group's *alarm* fires, or `u64::MAX` if no alarm is set. The alarm lets the Raft core
+    /// process the elapsed ticks.
     alarm_tick: u64,
     /// Whether the group is idle and has stopped its heartbeats.
     pub(super) quiescence: Quiescence,
     /// The node of each member in the current configuration.
     members: Members,
-    /// Which other nodes are known to mean the same group by this id.
+    /// Which nodes have reported the same *stamp* for this group. A stamp tells apart different groups that were given
+    /// the same id.
     pub(crate) stamps: PeerStamps,
     /// The Raft core.
     pub(crate) replica: Replica,
@@ -113,7 +115,8 @@ pub(crate) struct Group {
     pub(crate) machine: MachineInstance,
     /// The leader's state. It is `None` unless this replica is the leader.
     leader: Option<LeaderState>,
-    /// How long this replica has led in place of the preferred leader.
+    /// How long this replica has been the leader. It is used to decide when to hand over to the group's preferred
+    /// leader.
     pub(super) tenure: Tenure,
     /// The last known boot id of each node that has a member. A different id shows that the node's process has
     /// restarted.
@@ -121,7 +124,7 @@ pub(crate) struct Group {
     pub(crate) identity: Identity,
     /// Counts recent entries that took longer to apply than they should.
     pub(super) overruns: Overruns,
-    /// The search for the entry that tells the machine to skip a failed callback.
+    /// The state of the search for a *skip entry*, with which an operator tells the machine to skip a failed callback.
     pub(super) skips: Skips,
     /// The bookkeeping for the log entries that the machine keeps as part of its state.
     pub(super) kept: KeptEntries,
@@ -203,8 +206,8 @@ impl Group {
         context.deferred.forget(group);
     }
 
-    /// Quarantines this replica. Called when the cluster's metadata, which is stored in group 0, does not list the
-    /// replica's group. The replica keeps its data, but no longer communicates with peers or serves clients.
+    /// Sets this replica *aside* (quarantines it): the replica keeps its data, but no longer communicates with peers or
+    /// serves clients. Called when the cluster's metadata does not list the replica's group.
     pub(crate) fn set_aside<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.replica.leader().is_some() {
             self.step(context, Replica::resign);
@@ -212,6 +215,7 @@ impl Group {
         self.deactivate(context);
         self.drop_checkpoint_work(context);
         self.ready_flags = ReadyFlags::default();
+        // Reset `load_state`, so that the group no longer waits for a disk read or for memory.
         self.set_rebuilding(self.is_rebuilding());
 
         self.sessions_due_ns = housekeeping::NEVER;
@@ -222,8 +226,8 @@ impl Group {
         self.id
     }
 
-    /// Returns a number that changes with each forced recovery, in which an operator lets the group continue without
-    /// its quorum. Together with the group's id, it identifies one incarnation of the group.
+    /// Returns a number that changes with each *forced recovery*, in which an operator lets the group continue without
+    /// its quorum. It tells the recovered group apart from the group before the recovery, which has the same id.
     pub(crate) fn recovery_number(&self) -> u32 {
         self.identity.created().recovery_number
     }
@@ -234,8 +238,9 @@ impl Group {
         &self.replica.configuration().history
     }
 
-    /// Returns the applied index, together with the forced recoveries that the last applied configuration lists. That
-    /// list may be shorter than `history`, because a new replica also applies the entries from before a recovery.
+    /// Returns the applied index, together with the history in the last *applied* configuration. That history may be
+    /// shorter than the result of `history`, for example while a new replica applies the entries from before a
+    /// recovery.
     pub(crate) fn applied_revision(&self) -> Revision {
         let (_, configuration) = &self.machine.applied_configuration;
         Revision::new(
@@ -249,8 +254,10 @@ impl Group {
         self.load_state == LoadState::Loading
     }
 
-    /// Suspends applying if `is_rebuilding` is true, and allows it otherwise. A machine may keep old log entries as
-    /// part of its state. After a restore it is *rebuilt* from these entries, and must apply no new entries meanwhile.
+    /// Suspends applying if `is_rebuilding` is true, and allows it otherwise.
+    ///
+    /// A machine may keep old log entries as part of its state. After a restore from a checkpoint, it is *rebuilt* from
+    /// these entries, and must apply no new entries meanwhile.
     pub(crate) fn set_rebuilding(&mut self, is_rebuilding: bool) {
         self.load_state = match is_rebuilding {
             true => LoadState::Rebuilding,

@@ -1,8 +1,11 @@
 //! Prefetches the memory of groups into the CPU cache, on a shard that has more groups than the cache can hold.
 //!
 //! Handling an input for an uncached group causes about ten cache misses, one after the other. If these cache lines are
-//! requested together, they arrive in the time of one or two misses. Where the next groups are known in advance, they
-//! are prefetched while the current group is being served.
+//! requested together, they arrive in the time of one or two misses. When the shard knows which groups come next, it
+//! prefetches them while it serves the current group.
+//!
+//! `prefetch` loads a value from its start, up to a size limit. `prefetch_ends` loads only the cache lines of a value's
+//! first and last byte.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Groups, ShardContext};
@@ -24,7 +27,7 @@ impl Group {
 }
 
 impl Groups {
-    /// Prefetches what a group needs to handle a message from a member, or a completed write.
+    /// Prefetches what a group needs for `Group::step`, when it handles a message from a member or a completed write.
     #[inline]
     pub(crate) fn prefetch_for_step(&self, id: GroupId) {
         if let Some(group) = self.cold_group(id) {
@@ -76,6 +79,7 @@ impl Groups {
             prefetch_ends(&group.sessions_due_ns);
             prefetch_log(context, id, group);
         }
+        // Each step follows pointers that the previous step has fetched. So run a step for all groups before the next.
         for step in 0..Host::PREFETCH_STEPS {
             groups().for_each(|(_, group)| group.machine.host.prefetch(step));
         }

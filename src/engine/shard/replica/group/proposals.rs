@@ -10,8 +10,8 @@
 //!   a later number        a gap: refuse, and tell the client the expected number
 //! ```
 //!
-//! A command that is refused here does not use up its sequence number, and is not stored. The client sends it again, in
-//! order.
+//! If a new command is refused here, it is not stored and does not use up its sequence number. The client can send it
+//! again with the same number.
 
 use crate::limits::{
     COMMAND_BYTES_MAX, GROWTH_UNCHECKED_BYTES_MAX, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX,
@@ -43,6 +43,8 @@ impl Group {
         }
     }
 
+    /// Appends the command, or handles it as a retry, depending on its sequence number. The caller sends the refusal if
+    /// this fails.
     fn try_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -95,7 +97,8 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Compares `sequence` with the number that the leader expects next from `session`.
+    /// Compares `sequence` with the number that the leader expects next from `session`. Fails if the session is not
+    /// open, or if a new leader cannot tell yet.
     #[inline(always)]
     fn classify_sequence(
         &mut self,
@@ -122,6 +125,8 @@ impl Leader<'_> {
         }
     }
 
+    /// Admits, validates and appends a command that has the expected sequence number. The leader then expects the
+    /// following number.
     fn append_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -132,8 +137,8 @@ impl Leader<'_> {
     ) -> Result<(), Refusal> {
         // Check admission before the machine decodes the command, so that an overloaded leader is spared that work.
         //
-        // A client sends `SKIP` to abandon a sequence number. That unblocks its later commands, so `SKIP` gets the more
-        // lenient check.
+        // A client sends the operation `SKIP` to abandon a sequence number, which unblocks its later commands. So
+        // `SKIP` only has to pass the basic admission check.
         if header.operation == SKIP {
             self.admit_housekeeping(context, payload.len())?;
         } else {
@@ -159,9 +164,11 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Returns the kind of entry for a command. A machine may keep the entries of some operations as part of its state,
-    /// and these entries have a kind of their own. Such a command is refused while the cluster version in force in the
-    /// group (its *rules*) is too old. Some members might then be unable to keep the entry.
+    /// Returns the kind of entry for a command. `CommandKeeping` is for operations whose log entries the machine may
+    /// keep as part of its state.
+    ///
+    /// Such a command is refused while the group's cluster version (its *rules*) is older than `Rules::KEEPING`,
+    /// because some members might be unable to keep the entry.
     #[inline]
     fn kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
         let host = &self.machine.host;
@@ -183,9 +190,8 @@ impl Leader<'_> {
         self.append_with_growth(context, to, kind, (payload, 0))
     }
 
-    /// Works like `append_for`, for a command that needs `growth_bytes` of memory beyond its own size when it is
-    /// applied. Refuses the command if that memory is not available. The growth is added to the size that is recorded
-    /// for the waiting command.
+    /// Works like `append_for`, for a command that needs `growth_bytes` of extra memory when it is applied. Refuses the
+    /// command if that memory is not available. While the command waits, its growth counts towards the bytes in flight.
     #[inline(always)]
     fn append_with_growth<S: Environment>(
         &mut self,
@@ -214,9 +220,8 @@ impl Leader<'_> {
 
     /// Proposes an entry to the Raft core, appends it to the log, and schedules its replication. Returns its index.
     ///
-    /// Refuses the entry while a backup has paused the group. Every entry that the shard proposes passes through here,
-    /// so callers need no such check of their own. Entries that the core creates itself, such as configurations, do not
-    /// pass through here.
+    /// Refuses the entry while a backup has paused the group, so callers need not check that. Entries that the core
+    /// creates itself, such as configurations, do not pass through this function.
     pub(crate) fn append<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -246,8 +251,9 @@ impl Leader<'_> {
         Ok(proposed.position.index)
     }
 
-    /// Handles a command whose sequence number has been used before, without logging it again. The client gets the
-    /// cached output, or waits together with the original request.
+    /// Handles a retry, a command whose sequence number has been used before. The command is not logged again. The
+    /// client gets the cached output, or waits together with the original request. It is refused if a different command
+    /// was applied under that number.
     #[cold]
     fn on_duplicate<S: Environment>(
         &mut self,
@@ -287,7 +293,8 @@ impl Leader<'_> {
     }
 }
 
-/// Checks the size of a command, and decodes its header.
+/// Checks the size of a command, and decodes its header. The result also borrows the command's body, which stays
+/// encoded.
 #[inline(always)]
 fn header_of(payload: &[u8]) -> Result<CommandView<'_>, Refusal> {
     if payload.len() > COMMAND_BYTES_MAX {

@@ -1,8 +1,8 @@
 //! Accepts queries to the state machine, and determines which log index each answer must reflect.
 //!
 //! Queries do not go through the log, so a replica could answer from a state that is too old. Each query therefore
-//! waits until the machine has applied enough for its consistency level. Each row includes the conditions of the rows
-//! above it:
+//! waits until the machine has applied enough for its consistency level. Each level also has the requirements of the
+//! levels above it:
 //!
 //! ```text
 //!   level          what the machine must have applied
@@ -11,17 +11,18 @@
 //!   Linearizable   a commit index that a quorum confirmed after the query arrived
 //! ```
 //!
-//! Followers can answer at these levels too. For `Linearizable`, a follower asks the leader for the index.
-//! `BoundedLinearizable` works like `Linearizable`, except that a leader with a valid lease need not contact a quorum.
+//! The confirmed commit index is the *read index*. Followers can answer at these levels too, and get a read index from
+//! the leader. `BoundedLinearizable` works like `Linearizable`, except that a leader with a valid lease need not
+//! contact a quorum.
 //!
-//! A query may bound the staleness of its answer. It then needs an index that a quorum has confirmed within that time.
-//! If the replica knows no such index, it requests one as for a linearizable query, and later queries reuse it.
+//! A query may have one of two options:
 //!
-//! A query may also wait for an entry that does not exist yet. It is answered when that entry is applied, so a client
-//! can follow a machine's changes by long polling.
+//! * It may bound the staleness of its answer. It then needs a read index that is recent enough. If the replica has
+//!   none, it requests one, which later queries can reuse.
+//! * It may wait for an entry that does not exist yet. So a client can follow a machine's changes by long polling.
 //!
-//! `reads` holds the waiting queries, and answers them from the current state. A query that waits too long is refused,
-//! so that the client can try another node.
+//! The module `reads` holds the waiting queries, and answers them. A query that waits too long for its consistency
+//! level is refused, so that the client can try another node.
 
 use crate::limits::{
     LONG_POLL_MS, MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS,
@@ -37,17 +38,18 @@ use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Identity, Query, QueryLevel};
 use margay_wire::refusal::Refusal;
 
-/// Converts a staleness bound from milliseconds to nanoseconds. The factor is 10 % too small, as a margin in case this
-/// node's clock runs slow.
+/// The factor that converts a staleness bound from milliseconds to nanoseconds. It is deliberately 10 % below
+/// 1,000,000, as a margin in case this node's clock runs slow.
 const AGE_NS_PER_MS: u64 = 900_000;
 
 /// An additional requirement of a query, besides its consistency level.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum QueryOption {
     Plain,
-    /// The state must include everything that was committed at least this many milliseconds ago.
+    /// The state may be stale by at most this many milliseconds.
     MaxAge(u32),
-    /// The query waits for a limited time until an entry after this index is applied. It is then answered either way.
+    /// The query waits until an entry after this index is applied. If none is within `LONG_POLL_MS`, it continues as a
+    /// plain query.
     After(Index),
 }
 
@@ -70,8 +72,8 @@ impl Group {
             return;
         }
         if self.replica.standing() != Standing::Intact {
-            // This replica has lost data or has diverged from its group. Its state may be older than answers that it
-            // gave before.
+            // A replica that is not `Intact` has lost data, or has diverged from its group. It might answer from an
+            // older state than it did before.
             let refusal = self.routing().not_leader();
             context.refuse(to, self.head(), &refusal);
             return;
@@ -126,8 +128,8 @@ impl Group {
         }
     }
 
-    /// Queues a query to be answered without contacting a quorum. Falls back to a quorum if the query has a staleness
-    /// bound, and no index was confirmed recently enough.
+    /// Queues a query to be answered without contacting a quorum. Requests a read index instead if the query has the
+    /// staleness bound `age_ms_max`, and no known read index is recent enough.
     fn answer_locally<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -154,15 +156,15 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Asks the leader for its commit index. Without this, a follower learns of a commit only with the next append or
-    /// heartbeat, unless sessions listen for events there.
+    /// Asks the leader for its commit index, by requesting a read index for which no query waits. Otherwise a follower
+    /// may learn of a commit only with the next append or heartbeat.
     pub(super) fn fetch_commit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let read = self.reads.next_id();
         self.call_core(context, |core, effects| core.read(read, effects));
     }
 
-    /// Handles a client's request for the group's identity, which includes the number of its last forced recovery. The
-    /// client also wants to know whether the group's log has reached `index`. If `index` is not applied here yet, the
+    /// Handles a client's request for the group's `Identity`. The client also wants to know whether the group's log has
+    /// reached `index`, which it sees from the applied index in the response. If `index` is not applied here yet, the
     /// replica first catches up with the leader, as for a linearizable query.
     pub(crate) fn on_identify<S: Environment>(
         &mut self,
@@ -191,9 +193,11 @@ impl Group {
         Ok(())
     }
 
-    /// Handles a client's request for the cluster map, which says where the groups are. The map is stored in group 0,
-    /// so this replica of group 0 first catches up with its leader. If there is no leader, or the leader does not
-    /// respond in time, the client gets the map from the local state.
+    /// Handles a client's request for the *cluster map*, which says where the groups are. This replica belongs to the
+    /// system group, which stores the map.
+    ///
+    /// The replica first catches up with its leader. The client gets the local, unconfirmed map if that does not
+    /// succeed in time, or if too many queries are waiting.
     pub(crate) fn confirm_map<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -220,9 +224,10 @@ impl Group {
         self.call_core(context, |core, effects| core.read(read, effects));
     }
 
-    /// Retries the requests for the cluster map that found no leader. A request gets the local map only at its
-    /// deadline. It is not answered sooner, because a node that has just started knows no leader yet, and its map may
-    /// be outdated.
+    /// Asks again for a read index for the map requests that were refused one, usually for lack of a leader. A request
+    /// that has reached its deadline gets the local map instead.
+    ///
+    /// The local map is the last resort, because it may be outdated, for example on a node that has just started.
     pub(super) fn retry_map_requests<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let waiting = std::mem::take(&mut self.reads.leaderless);
         if waiting.is_empty() {
@@ -238,8 +243,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Refuses all waiting queries. Called when the replica is shut down or quarantined, and before its machine is
-    /// unloaded or reset to an earlier state.
+    /// Refuses all waiting queries. Called when the replica is shut down or quarantined. Also called before its machine
+    /// is dropped from memory, or reset to an earlier state.
     pub(crate) fn end_reads<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.reads.refuse_all(self.head(), context);
     }
@@ -257,8 +262,8 @@ impl Group {
                 return;
             }
             self.reads.bytes -= pending.payload.len();
-            // A leader usually refuses a read because too many reads are waiting. It must not redirect the client to
-            // itself.
+            // A leader must not redirect the client to itself. It reports overload, because its core usually refuses a
+            // read index only when too many reads are waiting.
             let refusal = match self.leader {
                 Some(_) => Refusal::Overloaded {
                     retry_after_ms: OVERLOADED_RETRY_MS,

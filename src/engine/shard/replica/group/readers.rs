@@ -2,12 +2,7 @@
 //! events from it.
 //!
 //! Such a session still sends its commands and keep-alives to the leader. It also tells the leader at which node it
-//! listens, and the leader then notifies that follower of each commit at once.
-//!
-//! ```text
-//!   client ── ReaderAttach, ReaderListen, Query ──> follower <── each commit, at once ── leader
-//!      └───── commands, keep-alives, Receipt: "I listen at that node" ────────────────────▲
-//! ```
+//! listens for events. The leader then notifies that follower of each commit at once, without waiting for a heartbeat.
 //!
 //! A client cannot distinguish a lagging follower from a group in which nothing happens. So a follower refuses its
 //! readers as soon as it notices that it cannot keep up, and they move to another replica.
@@ -31,15 +26,16 @@ impl Group {
     ) -> Result<(), Refusal> {
         self.require_can_serve_readers()?;
         if attach.session.number() > self.replica.commit_index().number() {
-            // The session's id is the index of its opening entry, and this replica does not know yet that the entry is
-            // committed. Ask the leader, or the client would have to wait for the next heartbeat.
+            // A session's id is the index of the entry that opened it. This replica does not know yet that this entry
+            // is committed. Ask the leader for its commit index, so that the client need not wait for the next
+            // heartbeat.
             self.fetch_commit(context);
         }
         let (attachment, applied) = self.validate_attach(attach)?;
         let owner = self.check_owner(context, to.connection, attach.client)?;
         if let (Some(owner), Some(mut leader)) = (owner, self.as_leader()) {
-            // On the leader, a reader's attachment also accepts commands. So the session's owner must be logged first,
-            // as for an ordinary attachment.
+            // The session has no logged *owner* (the authenticated identity that may use it). On the leader, a reader's
+            // connection can also send commands, so log the owner first, and make the client retry.
             leader.append_ownership(context, attach.client, owner)?;
             let retry_after_ms = NOT_READY_RETRY_MS;
             return Err(Refusal::NotReady { retry_after_ms });
@@ -55,9 +51,11 @@ impl Group {
         Ok(())
     }
 
-    /// Returns `Ok` if this replica can serve readers. For that, its machine must be running, it must know a leader,
-    /// and it must neither have lost data nor have diverged. A follower must also not be far behind, or in the middle
-    /// of restoring its state.
+    /// Returns `Ok` if this replica can serve readers. That requires:
+    ///
+    /// * Its machine is running, and it knows a leader.
+    /// * It is `Intact`: it has not lost data or diverged from the group.
+    /// * If it is a follower, it is not far behind, and is not receiving or rebuilding its state.
     pub(super) fn require_can_serve_readers(&self) -> Result<(), Refusal> {
         self.machine.state.require_running()?;
         if self.replica.standing() != Standing::Intact || self.replica.leader().is_none() {
@@ -86,7 +84,7 @@ impl Group {
     }
 
     /// Records the leader's commit index, which may be beyond the end of the local log. If it is ahead of the local
-    /// commit index, schedules the step that applies entries and checks whether readers can still be served.
+    /// commit index, schedules `apply_committed`. That function also calls `maintain_readers`, which notices the lag.
     pub(super) fn on_leader_commit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

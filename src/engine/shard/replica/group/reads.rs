@@ -1,11 +1,15 @@
 //! Holds the queries that cannot be answered yet, and answers them when the state machine has applied enough entries.
 //!
-//! `queries` accepts each query and decides what it must wait for. A query that needs a read index, such as a
-//! linearizable query, first waits in `unconfirmed` until a quorum has confirmed that index. All queries then wait in
-//! `confirmed` until their index is applied. A query that passes its deadline is refused.
+//! The module `queries` accepts each query and decides what it must wait for. There are two stages:
 //!
-//! Requests for the cluster map (the *map*, which says where the groups are) and for a group's identity wait in the
-//! same way, but are not passed to the machine.
+//! 1. A query that needs a Raft read index, such as a linearizable query, waits in `unconfirmed` until a quorum has
+//!    confirmed that index. Other queries skip this stage.
+//! 2. The query waits in `confirmed` until its index is applied.
+//!
+//! A query that passes its deadline is refused, unless it is a *long poll* (see `PendingQuery::after`).
+//!
+//! Two other requests wait in the same way, but are not passed to the machine. One asks for the group's identity. The
+//! other asks for the cluster *map*, which says where the groups are.
 
 use crate::limits::{
     NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READ_MS, WAITING_READS_MAX,
@@ -31,7 +35,8 @@ pub(crate) struct PendingQuery {
     pub(super) payload: Vec<u8>,
     /// The index that the machine must have applied.
     pub(super) index: Index,
-    /// If set, the query also waits for an entry after this index, but only until its deadline.
+    /// If set, the query is a long poll: it also waits until an entry after this index is applied. At its deadline, it
+    /// becomes an ordinary query.
     pub(super) after: Option<Index>,
     /// The sequence number up to which the session's commands must be applied.
     pub(super) issued: SequenceNumber,
@@ -40,7 +45,8 @@ pub(crate) struct PendingQuery {
 }
 
 impl PendingQuery {
-    /// Creates a request that is not passed to the machine, and that waits for at most `wait_ms`.
+    /// Creates a pending request with no query for the machine, to ask for the map or the identity. It waits for at
+    /// most `wait_ms`.
     pub(super) fn plain(to: Requester, now_ns: u64, wait_ms: u64) -> Self {
         Self {
             to,
@@ -61,8 +67,8 @@ impl PendingQuery {
         self.index.max(Index::new(later))
     }
 
-    /// Returns whether the machine has applied `index` and the session's commands up to `issued`. The deadline is not
-    /// considered.
+    /// Returns whether the machine has applied `index`, and the session's commands up to `issued`. The second condition
+    /// is waived if the session has ended. The deadline is not considered.
     fn is_due(&self, host: &Host) -> bool {
         if host.applied_index() < self.index {
             return false;
@@ -83,8 +89,8 @@ impl PendingQuery {
 
 /// The waiting queries of one group.
 ///
-/// `confirmed` is the first field because it is read whenever entries are applied. In this position, it is adjacent in
-/// memory to `Group::tail`.
+/// The order of the fields is the memory layout. `confirmed` comes first, next to `Group::tail`, because applying
+/// entries reads both.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub(crate) struct Reads {
@@ -103,8 +109,8 @@ pub(crate) struct Reads {
     /// only if its commit index is beyond the local commit index.
     pub(super) leader_commit: Index,
     /// The arrival time and the read index of the newest query that a quorum has confirmed. The state at that index
-    /// includes everything that was committed by that time. This stays true whatever happens later, so queries with a
-    /// staleness bound can reuse the index.
+    /// includes everything that was committed by that time. So later queries that accept some staleness can reuse the
+    /// index.
     confirmed_last: Option<(u64, Index)>,
     /// The highest `ReadId` that the Raft core has confirmed.
     last_ready: u64,
@@ -148,8 +154,8 @@ impl Reads {
         (arrived_ns >= time_ns).then_some(index)
     }
 
-    /// Answers the queries whose conditions are met. Returns `false` if it stopped because the shard's time budget (see
-    /// `budget`) is used up.
+    /// Answers the queries whose conditions are met. Answers none while the machine is paused inside an entry, or is
+    /// being rebuilt. Returns `false` if the shard's time budget ran out, so that the caller must call again.
     pub(super) fn answer_ready<S: Environment>(
         &mut self,
         host: &Host,
@@ -163,6 +169,7 @@ impl Reads {
         let mut since_ns = context.clock.now_ns();
         let mut next = (Index::ZERO, ReadId(0));
         while let Some((&key, pending)) = self.confirmed.range(next..end).next() {
+            // Continue after this key, because a skipped query stays in the map.
             next = (key.0, ReadId(key.1.0 + 1));
             if !pending.is_due(host) {
                 continue;
@@ -192,9 +199,8 @@ impl Reads {
         true
     }
 
-    /// Handles the queries that wait for a later entry (see `PendingQuery::after`) and have reached their deadline.
-    /// They become ordinary queries with the new deadline `deadline_ns`. Returns whether any query in `confirmed` was
-    /// affected.
+    /// Turns the long polls whose deadline has passed at `now_ns` into ordinary queries, with the new deadline
+    /// `deadline_ns`. Returns whether one of them is in `confirmed`, and so may be ready to be answered.
     fn end_long_polls(&mut self, now_ns: u64, deadline_ns: u64) -> bool {
         let is_over = |it: &PendingQuery| it.after.is_some() && it.deadline_ns <= now_ns;
         let plain = |it: &mut PendingQuery| (it.after, it.deadline_ns) = (None, deadline_ns);
@@ -230,7 +236,8 @@ impl Reads {
         self.refuse_until(u64::MAX, head, context);
     }
 
-    /// Refuses the queries whose deadline is at or before `until_ns`.
+    /// Refuses the queries whose deadline is at or before `until_ns`. Such requests for the map are answered from the
+    /// local state instead.
     fn refuse_until<S: Environment>(
         &mut self,
         until_ns: u64,
@@ -256,8 +263,8 @@ impl Reads {
 }
 
 impl Group {
-    /// Asks the Raft core to confirm the leadership with a round of heartbeats that starts after this call. Returns the
-    /// id to pass to `is_round_answered`.
+    /// Asks the Raft core to confirm this replica's leadership, with a round of heartbeats that starts after this call.
+    /// Returns the id to pass to `is_round_answered`.
     pub(crate) fn ask_for_round<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -267,8 +274,8 @@ impl Group {
         read
     }
 
-    /// Returns whether a quorum has responded to the round that was requested as `read`, or to a later round. This
-    /// confirms the leadership of this replica only if the replica has been the leader ever since the request.
+    /// Returns whether a quorum has responded to the round with the id `read`, or to a later round. That proves
+    /// leadership only if this replica has been the leader ever since it called `ask_for_round`.
     pub(crate) fn is_round_answered(&self, read: ReadId) -> bool {
         self.reads.last_ready >= read.0
     }
@@ -294,12 +301,13 @@ impl Task for Reads {
     }
 }
 
-/// The reads of all groups of a shard that are ready to be answered, but whose responses are postponed.
+/// The postponed responses to reads, for all groups of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct DeferredReads {
     /// The requests for the map. They are answered together, at the end of the current iteration of the event loop.
     pub(super) maps: Vec<Requester>,
-    /// Whether the group that is being served has skipped a query because the connection's send buffer was full.
+    /// Whether the current group has skipped a query because the connection's send buffer was full. `note_blocked`
+    /// resets it.
     is_blocked: bool,
     /// The groups that have skipped a query because of a full send buffer. They try again at the shard's next tick.
     blocked: Vec<GroupId>,
@@ -341,6 +349,7 @@ fn refuse<S: Environment>(
     }
 }
 
+/// Responds to a request whose conditions are met. A query is run on the machine, unless its session has ended.
 fn answer<S: Environment>(
     host: &Host,
     term: Term,

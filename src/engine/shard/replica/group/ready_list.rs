@@ -1,20 +1,23 @@
-//! Tracks which groups have work at the end of the *turn* (one iteration of the shard's event loop). There is one list
-//! of groups that may have messages to send, and one list of groups whose state machines may have work.
+//! Tracks which groups have work at the end of the *turn* (one iteration of the shard's event loop). The *send list*
+//! has the groups that may have messages to send. The *apply list* has the groups whose state machines may have work.
 //!
 //! With a thousand groups, each visit to a group causes cache misses. But most heartbeats, acknowledgements and
-//! completed writes leave nothing to do. So a group enters a list only if an input requires it:
+//! completed writes leave nothing to do. So a group enters a list only if an input requires it. These are the common
+//! cases:
 //!
 //! ```text
-//!   input                                                  send list   apply list
-//!   a command is appended                                  yes
-//!   an acknowledgement arrives, or a write completes                   if it commits entries
-//!   an append arrives from the leader                                  if it commits entries
-//!   the role or the configuration changes                  yes         yes
-//!   entries or a piece of a checkpoint arrive from disk                yes
+//!   input                                               send list    apply list
+//!   a command is appended                               yes          no
+//!   an acknowledgement arrives, or a write completes    if needed    if it commits entries
+//!   an append arrives from the leader                   if needed    if it commits entries
+//!   the role or the configuration changes               yes          yes
+//!   committed entries have been read from disk          yes          yes
 //! ```
 //!
-//! A single command thus costs two visits on the leader, and one on each follower. `prefetching.rs` makes these
-//! remaining visits cheaper.
+//! "If needed" means that the Raft core reports unsent messages.
+//!
+//! A single command thus usually costs two visits on the leader (to send and to apply), and one on each follower (to
+//! apply). The module `prefetching` makes these visits cheaper.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
@@ -31,7 +34,7 @@ pub(crate) struct ReadyList {
     spare: Vec<GroupId>,
 }
 
-/// Records in a group which of the two lists contain it, so that it is not added twice.
+/// A group's own record of which lists contain it, so that it is not added twice.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReadyFlags {
     sends: bool,
@@ -94,8 +97,8 @@ impl ReadyList {
         self.spare = list;
     }
 
-    /// Puts the groups that were not served in this turn at the front of the apply list, ahead of the groups that were
-    /// served and have more work.
+    /// Puts `left`, the groups that were not served in this turn, at the front of the apply list. They then precede the
+    /// groups that were served and have more work.
     pub(crate) fn put_first(&mut self, left: &[GroupId]) {
         self.to_apply.splice(..0, left.iter().copied());
     }
@@ -119,8 +122,8 @@ impl Group {
             .schedule_send(self.id, &mut context.ready_list);
     }
 
-    /// Adds the group to the apply list. Besides applying entries, that visit answers queries and continues to write a
-    /// checkpoint.
+    /// Adds the group to the apply list. When the shard visits the group, it also answers queries and continues to
+    /// write a checkpoint.
     pub(crate) fn schedule_apply<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.ready_flags.applies {
             self.ready_flags.applies = true;

@@ -1,13 +1,13 @@
 //! Answers *renewals*, the requests with which a client obtains proof that its session is still alive.
 //!
-//! The response to an ordinary keep-alive proves nothing, because a leader that has been deposed without noticing would
-//! send it too. A renewal is answered only after an applied entry has *refreshed* the session, which restarts its
-//! timeout. The leader appends *refresh entries* for this purpose. It stamps each entry with a *log time*, and the
-//! refreshing entry's log time must be later than the arrival of the renewal.
+//! The response to an ordinary keep-alive proves nothing, because a deposed leader may send it too. So a renewal is
+//! answered only after an applied entry has *refreshed* the session, which restarts the session's timeout. The leader
+//! appends *refresh entries* for this purpose.
 //!
-//! Sessions expire by log time, which never runs faster than the leader's clock. So no leader can expire the session
-//! until a full timeout has passed since the client *sent* the renewal. The client must allow for clocks that run at
-//! different rates.
+//! Sessions expire by *log time*, the clock with which the leader stamps its entries. The refresh must have a later log
+//! time than the arrival of the renewal, and log time never runs faster than the leader's clock. So no leader can
+//! expire the session until a full timeout has passed since the client *sent* the renewal. The client must allow for
+//! clocks that run at different rates.
 
 use crate::limits::WAITING_RENEWALS_MAX;
 use crate::shard::parts::{Environment, Requester};
@@ -18,8 +18,8 @@ use margay_wire::refusal::Refusal;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-/// A renewal makes a refresh entry due, but only after a minimum interval since the previous refresh. That interval is
-/// the session's timeout divided by this number. The renewals that arrive within it share one entry.
+/// Limits how often renewals cause a refresh entry. The minimum interval since the previous refresh entry is the
+/// session's timeout divided by this number. The renewals that arrive within that interval share one entry.
 const REFRESH_DIVISOR: u64 = 4;
 /// The divisor that replaces `REFRESH_DIVISOR` if the client marks its renewal as urgent.
 const URGENT_REFRESH_DIVISOR: u64 = 20;
@@ -27,8 +27,8 @@ const URGENT_REFRESH_DIVISOR: u64 = 20;
 /// The renewals that wait on a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Renewals {
-    /// The waiting renewals of each session, oldest first. A renewal is confirmed once its session has been refreshed
-    /// at or after the log time that is stored with it.
+    /// The waiting renewals of each session, oldest first. Each is stored with a log time just after its arrival. It is
+    /// confirmed once the session has been refreshed at or after that time.
     waiting: BTreeMap<SessionId, SmallVec<[(LogTime, Requester); WAITING_RENEWALS_MAX]>>,
     /// The log time at which this leader last prepared a refresh entry.
     refreshed: Option<LogTime>,
@@ -39,8 +39,8 @@ impl Renewals {
         self.refreshed = Some(now);
     }
 
-    /// Removes all waiting renewals, and returns the newest of each session. A response to that request also covers the
-    /// session's earlier requests.
+    /// Removes all waiting renewals, and returns only the newest of each session. The client needs no separate response
+    /// to its earlier renewals.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Requester> + use<> {
         let waiting = std::mem::take(&mut self.waiting).into_values();
         waiting.filter_map(|requests| requests.last().map(|(_, to)| *to))
@@ -66,7 +66,8 @@ impl Group {
     ) -> Result<(), Refusal> {
         let leader = self.require_serving()?;
         let (state, host) = (leader.state, &leader.machine.host);
-        // When a session ends, it is detached from all connections. So the client's attachment is gone too.
+        // The session is missing only if it has ended. That also detached it from its connections, so report an unknown
+        // attachment.
         let view = host.session(session).ok_or(Refusal::UnknownAttachment)?;
         let since = state.clock.now(context.observed).plus_ns(1);
         state.keep_alives.on_heard(host, session, since);
@@ -86,6 +87,7 @@ impl Group {
 
 impl Leader<'_> {
     /// Answers the renewals that applied entries have confirmed, and refuses the renewals of sessions that have ended.
+    /// If several renewals of a session qualify, only the newest gets a response.
     pub(super) fn answer_renewals<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (head, machine) = (self.head(), &*self.machine);
         self.state.renewals.waiting.retain(|session, requests| {

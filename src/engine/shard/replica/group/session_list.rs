@@ -1,4 +1,4 @@
-//! Handles an operator's requests to list the sessions of a group, and to end a session.
+//! Handles an operator's requests to list the sessions of a group, and to *revoke* (forcibly end) a session.
 
 use crate::limits::{NOT_READY_RETRY_MS, SESSIONS_PER_PAGE_MAX};
 use crate::shard::parts::requests::requester::Purpose;
@@ -29,8 +29,8 @@ impl Leader<'_> {
         Ok(SessionPage::new(self.machine.host.rules(), rows, next))
     }
 
-    /// Appends an entry that revokes a session on an operator's request. The operator gets the response when the entry
-    /// is applied. Refuses the request if the group's cluster version is too old to support revocation.
+    /// Appends an entry that revokes a session. The operator gets the response when the entry is applied. Refuses the
+    /// request if the group's cluster version (its *rules*) is too old to support revocation.
     pub(crate) fn expire_session<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -54,8 +54,8 @@ impl Leader<'_> {
         self.append_for_session(context, to, EntryKind::Expire, payload.as_bytes())
     }
 
-    /// Refuses the request until this leader has applied an entry of its own term. Before that, it may not have applied
-    /// all entries that open sessions.
+    /// Refuses the request until this leader has applied an entry of its own term. Until then, it may not know all open
+    /// sessions.
     fn require_own_term_applied(&self) -> Result<(), Refusal> {
         let retry_after_ms = NOT_READY_RETRY_MS;
         self.has_applied_own_term()
@@ -63,6 +63,8 @@ impl Leader<'_> {
             .ok_or(Refusal::NotReady { retry_after_ms })
     }
 
+    /// Builds the row that describes one session in the list. The time since the client was last heard also considers
+    /// keep-alives that are not logged yet.
     fn row_of<S: Environment>(
         &self,
         context: &ShardContext<S>,

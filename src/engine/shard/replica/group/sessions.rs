@@ -1,15 +1,17 @@
 //! Manages client sessions on the leader: opens, attaches, refreshes, closes and expires them.
 //!
 //! A session lets the group apply each command of a client exactly once. It outlives connections: the client *attaches*
-//! it to each new connection. All replicas must agree on which sessions exist, so opening, closing and expiring go
-//! through the log. The leader only proposes an expiry. Whether the session expires is decided when that entry is
-//! applied, by *log time*, the timestamp that the leader gives to each entry.
+//! it to each new connection.
 //!
-//! Logging each keep-alive would be expensive. So the leader collects them, and logs them in one *refresh entry* per
-//! quarter of the shortest session timeout.
+//! All replicas must agree on which sessions exist, so opening, closing and expiring go through the log. Timeouts are
+//! measured in *log time*, the timestamp that the leader gives to each entry. The leader only proposes an expiry. Each
+//! replica checks the timeout when it applies that entry.
 //!
-//! Some behaviour depends on the group's *rules*, the cluster version that is in force in it. With access control,
-//! a session has an *owner*: the principal (the authenticated identity) that may use it.
+//! Logging each keep-alive would be expensive. So the leader collects them, and logs them together in a *refresh
+//! entry*. It normally does so four times per shortest session timeout.
+//!
+//! Some behaviour depends on the group's *rules*, the cluster version that is in force in it. With access control, a
+//! session has an *owner*: the principal (the authenticated identity) that may use it.
 
 use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::{Environment, Requester};
@@ -32,13 +34,15 @@ const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
 };
 
-/// A new leader counts as late if it applies the first entry of its term more than this long after appending it. The
-/// value is a quarter of the shortest session timeout.
+/// A new leader is *late* if it takes longer than this from appending the first entry of its term to applying it. A
+/// late leader delays the expiry of sessions (see `on_term_applied`). The value is a quarter of the shortest session
+/// timeout.
 const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
 
-/// The grace period in which a new leader expires no session, from `Rules::READERS` on. An election extends each
-/// session, but the total extension is limited. Without the grace period, a client might have no time left to reach the
-/// new leader after several elections in a row.
+/// The grace period in which a new leader expires no session, from `Rules::READERS` on.
+///
+/// An election extends each session, but only up to a total limit. After several elections in a row, a client might
+/// otherwise have no time left to reach the new leader.
 const TERM_GRACE_NS: u64 = 500_000_000;
 
 impl Group {
@@ -71,15 +75,15 @@ impl Group {
         if self.machine.host.rules() == Rules::FIRST
             && let Some(session) = self.machine.host.session_of(open.client)
         {
-            // Under `Rules::FIRST`, the entry that opens an existing session again does not refresh it, so count the
-            // request as a keep-alive. Under later rules, that entry refreshes the session.
+            // The client already has a session. Under `Rules::FIRST`, the `Open` entry does not refresh that session,
+            // so count the request as a keep-alive. Under later rules, the entry refreshes it.
             self.note_session_activity(context, session);
         }
         let payload = Open::new(open.client, open.attempt, open.timeout_ms).with_overflow(overflow);
         let mut leader = self.require_serving()?;
         leader.append_for_session(context, to, EntryKind::Open, payload.as_bytes())?;
-        // Log the owner even if the client already has a session. A request with a higher attempt number replaces that
-        // session, and the new session needs an owner too.
+        // Log the owner even if the client already has a session. Clients number their attempts to open. A higher
+        // number replaces the existing session, and the new session needs an owner too.
         if let Some(principal) = context.origins.principal(to.connection).map(|it| it.id)
             && leader.machine.host.rules() >= Rules::ACCESS
         {
@@ -105,6 +109,8 @@ impl Group {
         }
     }
 
+    /// Validates the request on the leader. Returns the attachment to store with the connection, and the response for
+    /// the client.
     fn try_attach<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -140,14 +146,14 @@ impl Group {
     ) -> Result<(Attachment, SequenceNumber), Refusal> {
         let session = attach.session;
         if attach.incarnation != self.recovery_number() {
-            // The client and this replica disagree on the group's last forced recovery, in which an operator let the
-            // group continue without its quorum.
+            // The client has another recovery number than this replica. The number changes with each *forced recovery*,
+            // in which an operator lets the group continue without its quorum.
             return Err(Refusal::UnknownSession);
         }
         let Some(view) = self.machine.host.session(session) else {
-            // A session's id is the index of the entry that opened it. If that index is applied here and the session
-            // does not exist, it has ended. A session with a higher id may exist although this replica does not know
-            // it, because a newer leader may have opened it.
+            // A session's id is the index of the entry that opened it. If that index is applied here, the missing
+            // session has ended. Otherwise the session may exist, because a newer leader may have opened it. Only a
+            // leader that has applied an entry of its own term reports the end.
             let is_applied = session.number() <= self.machine.host.applied_index().number();
             return Err(if self.has_applied_own_term() && is_applied {
                 self.machine.no_session_refusal(session)
@@ -169,8 +175,8 @@ impl Group {
         Ok((attachment, view.applied))
     }
 
-    /// Handles the item for one session in a connection's keep-alive message. Returns the code of the refusal if the
-    /// item is not accepted.
+    /// Handles one session's keep-alive. A keep-alive message has one `item` for each session of its connection.
+    /// Returns the code of the refusal if the item is not accepted.
     pub(crate) fn on_keep_alive<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -222,8 +228,8 @@ impl Group {
         }
     }
 
-    /// Schedules the next session refresh, session expiry or timer. Also schedules the group's other periodic tasks, if
-    /// one is due.
+    /// Updates the time at which the shard calls `maintain_sessions`, if that work may have become due sooner. Also
+    /// schedules the group's other periodic tasks, if one is due.
     pub(crate) fn schedule_housekeeping<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if std::mem::take(&mut self.machine.are_sessions_dirty) {
             let at = self.sessions_due(context.observed.ns());
@@ -237,8 +243,9 @@ impl Group {
         self.schedule_visit(context);
     }
 
-    /// Returns whether this replica is a serving leader that may append a housekeeping entry, such as an expiry.
-    /// Returns `false` while the previous housekeeping entry is unapplied, because its outcome is not known yet.
+    /// Returns whether this replica is a serving leader that may append a *housekeeping entry*. That is an entry for
+    /// which no client waits, such as an expiry. Returns `false` while the previous housekeeping entry is unapplied,
+    /// because its outcome is not known yet.
     pub(crate) fn may_maintain(&self) -> bool {
         let applied = self.machine.host.applied_index();
         let is_free = |state: &LeaderState| state.housekeeping <= applied;
@@ -248,8 +255,8 @@ impl Group {
             && !self.is_set_aside()
     }
 
-    /// Returns when the next session refresh, session expiry or timer entry is due, on the shard's `ObservedTime`
-    /// clock. The result is always later than `observed_ns`, the current time.
+    /// Returns when the next refresh entry, session expiry or *tick entry* (an empty entry that lets timers fire) is
+    /// due. The result is on the shard's `ObservedTime` clock, and is later than `observed_ns`, the current time.
     pub(super) fn sessions_due(&self, observed_ns: u64) -> u64 {
         let Some(state) = &self.leader else {
             return housekeeping::NEVER;
@@ -266,11 +273,11 @@ impl Group {
         })
     }
 
-    /// Appends the refresh entry and the timer entry if they are due, and proposes to expire the sessions whose clients
+    /// Appends the refresh entry and the tick entry if they are due, and proposes to expire the sessions whose clients
     /// have been silent for too long.
     ///
-    /// Called after the shard has handled all pending input, so that no session expires whose keep-alive has already
-    /// arrived.
+    /// Called after the shard has handled all pending input, so that a keep-alive that has already arrived prevents the
+    /// expiry.
     pub(crate) fn maintain_sessions<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.sessions_due_ns = housekeeping::NEVER;
         if self.may_maintain() && !self.is_holding(context) {
@@ -286,6 +293,7 @@ impl Group {
 }
 
 impl Leader<'_> {
+    /// Validates a request to open a session. `overflow` says what happens if the session has too many pending events.
     fn check_open(
         &self,
         open: &margay_wire::client::Open,
@@ -319,8 +327,8 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Validates a request to open the session that represents an idempotency key. Older rules do not support such
-    /// sessions: a second request with the same key could replace the session of the first request.
+    /// Validates a request to open a *keyed* session, which represents an idempotency key. Such sessions are refused
+    /// before `Rules::TRUST`, where a second request with the same key could replace the session of the first.
     fn check_keyed_open(&self, open: &margay_wire::client::Open) -> Result<(), Refusal> {
         let host = &self.machine.host;
         if !self.has_applied_own_term() {
@@ -387,12 +395,14 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Called when a leader applies a no-op entry. The call that counts is the last, for the entry that began this
-    /// leader's own term.
+    /// Records when this leader begins to serve sessions, and starts the grace period `TERM_GRACE_NS`.
     ///
-    /// That entry extends the sessions, counting from the time at which it was appended. But clients could not attach
-    /// while the leader was still applying older entries. If that took long, this function records when serving really
-    /// began.
+    /// The no-op entry that begins a term extends the sessions, counting from the time at which it was appended. But
+    /// clients cannot attach until it is applied. If that took long, `serving_since` is set, so that the delay does not
+    /// count towards expiry.
+    ///
+    /// Called for each no-op entry that the leader applies. The last call is for its own term, and overrides the
+    /// others.
     pub(super) fn on_term_applied<S: Environment>(&mut self, context: &ShardContext<S>) {
         let now = self.state.clock.now(context.observed);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
@@ -403,7 +413,10 @@ impl Leader<'_> {
         }
     }
 
+    /// Appends the refresh entry if it is due, and then an entry that expires the sessions that have timed out. Expires
+    /// nothing during the grace period, or if the refresh entry could not be appended.
     fn refresh_and_expire<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        // An entry that tells the machine to skip a failed callback must be appended again. It goes first.
         if let Some(callback) = self.state.skips.take_repeat() {
             return self.append_housekeeping(context, EntryKind::Skip, callback.as_bytes());
         }
@@ -420,8 +433,9 @@ impl Leader<'_> {
             &mut due,
         );
         if let Some(since) = self.state.serving_since {
-            // Extend each session only by the time in which this leader could not serve. With a full new timeout, a
-            // series of slow elections could postpone an expiry forever.
+            // This leader was late. Extend each session by the time in which the leader could not serve, but no more.
+            // If each late leader granted a full new timeout, a series of slow elections could postpone an expiry
+            // forever.
             let elected = self.state.clock.inherited();
             due.retain(|session| {
                 let listed = self.machine.host.listed_session(*session);
@@ -463,8 +477,8 @@ impl Leader<'_> {
             self.state.refresh = index;
         }
         self.state.renewals.on_refresh(now);
-        // An applied command also refreshes its session, which is then left out of the refresh entry. So some renewals
-        // (requests for proof that a session is alive) may be answerable without that entry.
+        // Some *renewals* (requests for proof that a session is alive) may be answerable already. An applied command
+        // also refreshes its session, so that session does not wait for the refresh entry.
         self.answer_renewals(context);
         true
     }
@@ -476,9 +490,9 @@ impl Leader<'_> {
             && self.admit_housekeeping(context, bytes_max).is_ok()
     }
 
-    /// Appends a housekeeping entry, such as an expiry, and records its index for `may_maintain`. No client request
-    /// waits for such an entry. Does nothing if the log has no space or the append is refused. If an expiry was not
-    /// appended, `Host::due_for_expiry` reports the session again later.
+    /// Appends a housekeeping entry, and records its index for `may_maintain`. Does nothing if the log has no space or
+    /// the append is refused. A dropped expiry is not lost, because `Host::due_for_expiry` reports the session again
+    /// later.
     pub(crate) fn append_housekeeping<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -7,13 +7,14 @@ use margay_types::GroupId;
 use margay_wire::peer::Envelope;
 use margay_wire::refusal::Refusal;
 
-/// The replicas of a shard, except for damaged replicas that await repair. They are boxed, so that a lookup among
-/// thousands of groups touches few cache lines.
+/// The groups of a shard by id. Each `Group` is this shard's replica of that group. Damaged replicas that await repair
+/// are not included. The values are boxed, so that a lookup among thousands of groups touches few cache lines.
 pub(crate) type Groups = GroupTable<Box<Group>>;
 
 impl Groups {
-    /// Returns the group for a client's request, together with `context`, or a refusal if this shard cannot serve that
-    /// group. The group first processes the ticks that have elapsed, which may already send messages.
+    /// Returns the group for a client's request, or a refusal if this shard cannot serve that group. `context` is
+    /// passed through to the result. Before it is returned, the group processes the elapsed clock ticks, which may send
+    /// Raft messages.
     #[inline(always)]
     pub(crate) fn for_request<'a, S: Environment>(
         &'a mut self,
@@ -30,8 +31,8 @@ impl Groups {
         Ok((&mut **group, context))
     }
 
-    /// Returns the group that a peer's message is addressed to. Returns `None` unless the message arrived on the
-    /// connection that is used for that group, and the replica accepts the envelope.
+    /// Returns the group that a peer's message is addressed to, or `None` if the message must be ignored. The message
+    /// must have arrived on the connection that carries this group's traffic, and must pass `Group::accepts`.
     #[inline]
     pub(crate) fn receiver_of<S: Environment>(
         &mut self,

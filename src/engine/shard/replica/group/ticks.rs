@@ -1,15 +1,17 @@
 //! Passes the shard's clock ticks to a group's Raft core lazily.
 //!
 //! Visiting every group at every tick would make idle groups expensive. So a group processes all elapsed ticks at once,
-//! when it gets an input or its alarm fires.
+//! when it gets an input or its *alarm* fires. The alarm is a timer that is set for the core's next deadline.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 
 impl Group {
-    /// Lets the Raft core process the ticks that have elapsed since its last input, and wakes the group if it is
-    /// quiescent (idle, without heartbeats). Must be called before every other input, so that the core behaves as if it
-    /// had received each tick on time.
+    /// Lets the Raft core process the ticks that have elapsed since its last input. Wakes the group if it is quiescent
+    /// (idle, without heartbeats).
+    ///
+    /// Call this before passing another input to the core, so that the core behaves as if it had received each tick on
+    /// time.
     #[inline]
     pub(crate) fn advance_ticks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.counted_tick != context.alarms.tick() || self.quiescence.is_quiescent() {
@@ -17,6 +19,7 @@ impl Group {
         }
     }
 
+    /// The slow path of `advance_ticks`. A group that is *set aside* (quarantined) skips the ticks.
     #[inline(never)]
     fn catch_up_ticks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let tick = context.alarms.tick();

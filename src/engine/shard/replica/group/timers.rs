@@ -1,18 +1,18 @@
-//! Appends *ticks*, which are empty log entries that only advance the group's log time.
+//! Appends *tick entries*, which are empty log entries that only advance the group's log time. They are unrelated to
+//! the Raft core's clock ticks, which `advance_ticks` processes.
 //!
 //! *Log time* is the timestamp that the leader gives to each entry. A state machine's timers run on it, so they can
-//! only fire when an entry is applied. If no other entry arrives when a timer is due, the leader appends a tick.
+//! only fire when an entry is applied. If no other entry arrives when a timer is due, the leader appends a tick entry.
 //!
 //! A new leader continues from the log time of the last entry, so the time since that entry is lost when a leader
 //! fails. Frequent changes of leader could thus postpone a deadline forever. To prevent that, an idle leader also
-//! appends ticks while timers exist, or (from `Rules::READERS` on) while sessions exist:
+//! appends *periodic* tick entries: one second after its election, and then at doubling intervals of up to a minute. It
+//! also appends a tick entry before it transfers leadership.
 //!
-//! * one second after its election,
-//! * then at doubling intervals of up to a minute,
-//! * and before it transfers leadership.
+//! The leader does this only while timers exist. From cluster version `Rules::READERS` on, open sessions count too.
 //!
-//! If these ticks are committed, a leader that fails after its first second loses at most half of the time for which it
-//! has led.
+//! So a leader that fails after its first second loses at most half of the time for which it has led, provided that its
+//! tick entries were committed.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext};
@@ -20,15 +20,15 @@ use margay_raft::EntryKind;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{LogTime, Rules};
 
-/// The shortest of the doubling intervals at which an idle leader records the log time.
+/// The shortest interval between periodic tick entries.
 const TICK_INTERVAL_NS_MIN: u64 = 1_000_000_000;
 
-/// The longest of the doubling intervals at which an idle leader records the log time.
+/// The longest interval between periodic tick entries.
 const TICK_INTERVAL_NS_MAX: u64 = 60_000_000_000;
 
 impl Group {
-    /// Returns the log time at which this leader must append its next tick. Returns `None` if no tick is needed, if
-    /// this replica is not a serving leader, or while the previous tick is unapplied.
+    /// Returns the log time at which this leader must append its next tick entry. Returns `None` if none is needed, if
+    /// this replica is not a serving leader, or while the previous tick entry is unapplied.
     pub(crate) fn tick_due(&self) -> Option<LogTime> {
         if mutant::is(Mutant::NoTicks) {
             return None;
@@ -50,8 +50,8 @@ impl Group {
         self.leader_state().map(|it| it.clock.now(context.observed))
     }
 
-    /// Returns when this leader must next append a tick just to record the log time. Returns `None` if no timer or
-    /// session depends on the passing of time.
+    /// Returns when the next periodic tick entry is due, or `None` if no timer or session needs it. The interval equals
+    /// the time for which this leader had led at its last entry, so it doubles each time.
     fn time_tick_due(&self) -> Option<LogTime> {
         let (host, last) = (&self.machine.host, self.tail.time_max);
         let led_ns = last.since_ns(self.leader_state()?.clock.inherited());
@@ -60,17 +60,18 @@ impl Group {
             .then(|| last.plus_ns(led_ns.clamp(TICK_INTERVAL_NS_MIN, TICK_INTERVAL_NS_MAX)))
     }
 
-    /// Appends a tick if one is due. While disk space or memory is short, ticks for timers are rationed. They are not
-    /// stopped entirely, because timers may free space; see `cleanup`. The few ticks that only record the log time are
-    /// not rationed.
+    /// Appends a tick entry if one is due.
+    ///
+    /// While disk space or memory is short, tick entries for timers are rationed. They are not stopped entirely,
+    /// because timers may free space (see the module `cleanup`). Periodic tick entries are rare, and are not rationed.
     pub(super) fn append_due_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now = self.log_time_now(context);
         if self.tick_due().is_none_or(|due| Some(due) > now) {
             return;
         }
         self.advance_ticks(context);
-        // Do not record the time while a refresh entry (the logged keep-alives) is overdue. Otherwise sessions would
-        // age although their keep-alives cannot be logged.
+        // Append no periodic tick entry while the entry that logs keep-alives is overdue. Advancing log time would
+        // bring sessions closer to expiry, although their clients have sent keep-alives.
         let refresh_due = self.leader_state().and_then(|it| it.keep_alives.due_at());
         let is_for_time =
             self.time_tick_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);
@@ -81,8 +82,9 @@ impl Group {
         }
     }
 
-    /// Appends a tick before a leadership transfer, so that the next leader continues from the current log time. Does
-    /// nothing if a peer is short of space, because the successor would have to store that entry first.
+    /// Appends a tick entry before a leadership transfer, so that the next leader continues from the current log time.
+    /// Does nothing if no timer or session needs that. Also does nothing if a peer is short of space, because the
+    /// successor would have to store the entry before it could take over.
     pub(crate) fn tick_before_hand_over<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         if self.tick_due().is_some()

@@ -1,10 +1,12 @@
 //! Connects the Raft core's detection of diverged logs to the network and to the state machine.
 //!
-//! After a disk rollback, two replicas may have committed different entries at the same index. To detect this, replicas
-//! compare their *lineages*, the lists of the terms in their logs. This file carries those messages.
+//! If a disk is rolled back to an older state, two replicas may commit different entries at the same index. To detect
+//! this, replicas exchange their *lineages*, the lists of the terms in their logs. This file sends and receives those
+//! messages.
 //!
-//! The state machine can reveal a divergence too, when terms or timestamps go backwards in the committed entries. The
-//! replica is then marked as *split*, which excludes it from quorums until an operator intervenes.
+//! The state machine can reveal a divergence too: it stops if terms or timestamps go backwards in the committed
+//! entries. No leader writes such a log, so it must be a *mix* of two diverged logs. The replica is then marked as
+//! *split*, which excludes it from quorums until an operator intervenes.
 
 use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::replica::{Group, Groups, ShardContext};
@@ -13,8 +15,8 @@ use margay_raft::{LineageMessage, Replica, Standing};
 use margay_types::{ReplicaNumber, Rules};
 use margay_wire::peer::{lineage, write_lineage};
 
-/// Handles a lineage message from a peer. Writes a line to the node's log if the Raft core concludes that entries which
-/// it deleted earlier may have been committed.
+/// Handles a lineage message from a peer. The message may show the Raft core that entries which it truncated earlier
+/// may have been committed. In that case, notifies the operators.
 pub(crate) fn on_lineage<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -56,29 +58,32 @@ impl Group {
         }
     }
 
-    /// Returns whether the machine has stopped because timestamps or terms go backwards in the committed entries. No
-    /// leader writes such a log, so the entries must come from two diverged histories of the group.
+    /// Returns whether the machine has stopped because its log is a mix of two diverged logs.
     pub(crate) fn has_mixed_histories(&self) -> bool {
         let stopped = self.machine.state.stopped();
         stopped.is_some_and(|stopped| stopped.reason == StopReason::WentBack)
     }
 
-    /// Returns whether the replica's log mixes two histories, but the replica is not marked as split yet. Returns
-    /// `false` while the cluster version (the *rules*) is too old to support that mark.
+    /// Returns whether the replica's log is a mix, but the replica is not marked as split yet. Returns `false` while
+    /// the cluster version (the *rules*) is too old to support that mark.
     pub(crate) fn must_split<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.has_mixed_histories()
             && self.replica.standing() != Standing::Split
             && context.versions.rules() >= Rules::HEALING
     }
 
+    /// Marks the replica as split if `must_split` holds. The mark needs the disk format of `Rules::HEALING`. Until that
+    /// format is in effect, this only requests it.
     pub(crate) fn split_if_mixed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.must_split(context) && context.format.request(Rules::HEALING) {
             self.step(context, Replica::on_diverged_commits);
         }
     }
 
-    /// Asserts that the lineage matches this replica's log. Also asserts that the replica has adopted each forced
-    /// recovery (a restart of the group without its quorum) that its configuration lists.
+    /// Asserts that the lineage matches this replica's log.
+    ///
+    /// Also asserts that the replica's *history* is up to date with its configuration. A history is the list of the
+    /// group's forced recoveries, in which an operator let it continue without its quorum.
     pub(crate) fn check_lineage(&self) {
         let (group, number) = (self.id(), self.history_number());
         let later = self.history().recoveries_since(number).unwrap_or_default();

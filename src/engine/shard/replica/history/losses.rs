@@ -2,7 +2,7 @@
 //!
 //! A replica sometimes discards its machine's state or some log entries automatically, in order to follow its group
 //! again. That data may have been the only copy. The replica is healthy afterwards, so the loss would go unnoticed. The
-//! health report therefore keeps showing it, even across restarts, until an operator acknowledges it.
+//! health report therefore keeps showing the possible loss, even across restarts, until an operator acknowledges it.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::{Group, ShardContext};
@@ -10,8 +10,8 @@ use margay_machine::StopReason;
 use margay_raft::{PossibleLosses, Replica};
 
 impl Group {
-    /// Clears the possible losses of this replica, because an operator has acknowledged them. Returns whether there
-    /// were any.
+    /// Clears this replica's possible losses, and the shard's warning that the group may have lost entries in a disk
+    /// rollback. Called when an operator acknowledges them. Returns whether there was anything to clear.
     pub(crate) fn acknowledge_losses<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -21,12 +21,12 @@ impl Group {
         context.rollback.acknowledge(self.id()) || had_any
     }
 
-    /// Called before the state of another member replaces the state of this replica's machine. Records a possible loss
-    /// if the machine had stopped, with two exceptions:
+    /// Called before this replica's machine is replaced by the state of another member. Records a possible loss if the
+    /// machine had stopped, with two exceptions:
     ///
-    /// * The stop reason is `Refused`. For example, a new replica that waits for its first state has that reason.
-    /// * An operator has told the group to skip a failing callback of the machine, and the state is replaced for that
-    ///   reason.
+    /// * The stop reason is `Refused`: the binary cannot run the group, or the state is not in memory, as on a new
+    ///   replica.
+    /// * The machine has run a callback that an operator told the group to skip, so its state is meant to be replaced.
     pub(crate) fn note_state_replaced<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(stopped) = self.machine.state.stopped() else {
             return;

@@ -6,8 +6,10 @@
 //! A history is the list of a group's forced recoveries, and is stored in the Raft configuration. A *descendant* of a
 //! history is a longer list that begins with it.
 //!
-//! Each history also has a number. A new replica knows that number from the start, but learns the list only when it
-//! receives the configuration.
+//! Each history is also identified by a number, which a replica stores as its *recovery number*. A new replica knows
+//! that number from the start, but learns the list only when it receives the configuration.
+//!
+//! The submodules:
 //!
 //! ```text
 //!   lineages       detects logs that have diverged
@@ -15,7 +17,8 @@
 //!   losses         reports possible data losses until an operator acknowledges them
 //! ```
 //!
-//! Invariant: a replica has adopted every recovery that its configuration lists (see `adopt_history`).
+//! Invariant: the history in a replica's configuration is never a descendant of the replica's own history, because the
+//! replica adopts it (see `adopt_history`).
 
 pub(crate) mod lineages;
 mod losses;
@@ -28,7 +31,8 @@ use margay_types::{Ballot, History, Index};
 use margay_wire::admin::LogEnd;
 
 impl Group {
-    /// Returns the [`History::number`] of the history that this replica belongs to.
+    /// Returns the [`History::number`] of the history that this replica belongs to. It equals the recovery number,
+    /// unless an older cluster version stored a mere count of recoveries there. Such a count gives 0.
     pub(crate) fn history_number(&self) -> u32 {
         History::number_of(self.recovery_number())
     }
@@ -39,19 +43,18 @@ impl Group {
         history.number() == self.history_number()
     }
 
-    /// Returns the history of this replica. If the replica has not received the whole list yet, one placeholder stands
-    /// for the missing recoveries.
+    /// Returns the history that this replica belongs to. If the replica has not received the whole list yet, one
+    /// placeholder stands for the missing recoveries.
     pub(crate) fn full_history(&self) -> History {
         let last = self.entry_at(self.replica.last_index());
         full_history(self.history(), self.history_number(), last)
     }
 
-    /// Called when the role or the configuration has changed. If the configuration's history is a descendant of the
-    /// replica's own, the group has been recovered from this replica. The replica then adopts that history, and records
-    /// this in the log.
+    /// Calls `adopt_history`. If that adopts a new history, also writes the new recovery number to the log. Called when
+    /// the role or the configuration has changed.
     pub(crate) fn sync_history<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        // It is harmless if the record is not written, because the configuration provides the same information at the
-        // next start.
+        // The record is skipped if the log has no space. That is harmless, because the replica adopts the history from
+        // its configuration again at the next start.
         if self.adopt_history()
             && context
                 .log
@@ -62,8 +65,8 @@ impl Group {
         }
     }
 
-    /// Adopts the history of the current configuration if it is a descendant of the replica's own. Returns whether it
-    /// was.
+    /// If the history in the current configuration is a descendant of the replica's own, makes it the replica's own.
+    /// Returns whether the replica's history changed.
     pub(crate) fn adopt_history(&mut self) -> bool {
         let since = self.history().recoveries_since(self.history_number());
         let is_descendant = since.is_some_and(|since| !since.is_empty());
@@ -81,16 +84,19 @@ impl Group {
         LogEnd { term, index }
     }
 
-    /// Returns whether the group's last forced recovery kept the log exactly up to `last`. Older cluster versions do
-    /// not list their recoveries. If the list is empty, this returns whether there was any recovery.
+    /// Returns whether the group's last forced recovery kept the log exactly up to `last`.
+    ///
+    /// Older cluster versions only counted their recoveries, so the position is unknown for those. If the history is
+    /// empty, this returns whether that count is above 0.
     pub(crate) fn was_recovered_at(&self, last: LogEnd) -> bool {
         let recovery = self.history().recoveries().last();
         recovery.map_or(self.recovery_number() > 0, |it| it.kept == last.index)
     }
 }
 
-/// Returns the history with this `number`, given its `known` part. If `known` is only a prefix, one placeholder
-/// recovery at `last` stands for all missing recoveries.
+/// Returns the history that has this `number`, as far as it can be built from the `known` list. If `known` does not
+/// reach that number, one placeholder recovery at the log position `last` is appended. It stands for all missing
+/// recoveries.
 pub(crate) fn full_history(known: &History, number: u32, last: LogEnd) -> History {
     let missing = known.recoveries_since(number).is_none();
     let full = known.and_at(Ballot::new(number.into()), last.term, last.index);

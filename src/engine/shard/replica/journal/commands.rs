@@ -1,9 +1,9 @@
 //! Records the commands of operators: who requested what, and with which outcome. A command gets a line in the node's
-//! log, and an audit record.
+//! text log, and an audit record.
 //!
-//! If each request handler had to log its own commands, some would forget to. So an operator's request passes through
-//! this file before its handler gets it, and a *tap* on the shard's outbox copies the response as it leaves. The line
-//! is written once the response is known, or after a timeout.
+//! Commands are recorded here, so that no request handler can forget to do it. An operator's request passes through
+//! this file before its handler gets it. This file then installs a *tap* on the shard's outbox, which keeps a copy of
+//! the response to that request. The line is written once the response is known, or after a timeout.
 
 use crate::codes::Code;
 use crate::limits::{
@@ -21,6 +21,7 @@ use margay_wire::refusal::Refusal;
 /// A command whose line has not been written yet.
 #[derive(Debug)]
 struct PendingCommand {
+    /// The connection and the request id, which identify the command's tap.
     request: TappedRequest,
     /// The client's network address.
     from: String,
@@ -28,16 +29,19 @@ struct PendingCommand {
     principal: Option<String>,
     /// The wall-clock time of the request. Without it, the command gets no audit record.
     date_ms: Option<u64>,
+    /// Describes the request and its outcome.
     wording: Wording,
     since_ns: u64,
-    /// Whether the command gets a line even for a refusal that only asks for a retry, which normally gets none.
+    /// Whether to write a line even if the response only tells the client to retry. Such a response normally gets no
+    /// line.
     ///
-    /// Set if the client is subject to access control, and the handler did not respond at once. A later refusal may
-    /// then belong to another request with the same id, and must not hide this command.
+    /// Set if the client is subject to access control, and the handler did not respond at once. Such a client could
+    /// otherwise hide its command, by sending another request with the same id and having that request refused.
     must_log_any_refusal: bool,
 }
 
 impl PendingCommand {
+    /// Returns whether `other` has the same principal and description, and so counts as a retry of this command.
     fn is_repeated_by(&self, other: &Self) -> bool {
         self.principal == other.principal && self.wording.to_string() == other.wording.to_string()
     }
@@ -45,20 +49,22 @@ impl PendingCommand {
 
 const UNANSWERED_TEXT: &str = "no answer yet; it may still take effect";
 
-/// The commands that wait for their outcomes, oldest first.
+/// The commands whose outcomes are not recorded yet, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct CommandJournal {
+    /// The commands that have a tap for their response.
     waiting: Vec<PendingCommand>,
-    /// The commands that were appended to the Raft log, but were answered with `NotReady`. If the operator retries such
-    /// a command, the retry provides the outcome.
+    /// The commands that were appended to the Raft log, but whose operators were told to retry (`NotReady`). The
+    /// response to the retry provides the outcome.
     proposed: Vec<PendingCommand>,
-    /// A summary of the last line, without the client's port, and the time of that line. Used to suppress duplicates:
-    /// the command-line tool may repeat a request on new connections while it waits for a result.
+    /// A summary of the last line that was written, and the time of that line. It is used to suppress duplicate lines.
+    ///
+    /// The summary omits the client's port, because the command-line tool may repeat a request on new connections while
+    /// it waits for a result.
     last: Option<(String, u64)>,
 }
 
-/// Called when an operator's request has reached the shard that handles it. Starts to track the request, unless it is
-/// of a kind that gets no line.
+/// Starts to track an operator's request, unless `wording_of` excludes it. Called before the request's handler runs.
 pub(crate) fn note_command<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
@@ -109,8 +115,8 @@ pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, to: Re
     }
 }
 
-/// Called when the most recent command was appended to the Raft log, although its operator is told to retry. Moves the
-/// command to `proposed`.
+/// Moves the newest waiting command to `proposed`. Called when its handler has appended it to the Raft log, and tells
+/// the operator to retry until the entry is applied.
 pub(crate) fn note_proposed<S: Environment>(context: &mut ShardContext<S>) {
     let commands = &mut context.journal.commands;
     if let Some(command) = commands.waiting.pop() {
@@ -122,8 +128,10 @@ pub(crate) fn note_proposed<S: Environment>(context: &mut ShardContext<S>) {
     }
 }
 
-/// Called before a response to `request` can be sent. If a waiting command has the same connection and request id,
-/// writes its line now, so that the new response is not mistaken for that command's outcome.
+/// Handles the reuse of a request id. Called for a newly arrived `request`, before it is answered.
+///
+/// If a waiting command has the same connection and request id, records that command now. Otherwise the response to the
+/// new request would be mistaken for the command's outcome.
 pub(crate) fn note_request_id<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
@@ -142,8 +150,8 @@ pub(crate) fn has_commands_to_record<S: Environment>(context: &ShardContext<S>) 
     waiting.any(|it| it.date_ms.is_some() && context.outbox.taps.is_answered(it.request))
 }
 
-/// Returns whether commands use at least half of the rate limit of the node's log in the current window. This counts
-/// both the lines that were written and the commands that still wait.
+/// Returns whether commands use at least half of the lines that the rate limit allows them in the current time window.
+/// Waiting commands count as if their lines were already written.
 pub(crate) fn has_many_commands<S: Environment>(context: &ShardContext<S>) -> bool {
     let journal = &context.journal;
     let written = journal.lines.written(Code::OperatorCommand);
@@ -179,6 +187,8 @@ pub(super) fn record_commands<S: Environment>(
     }
 }
 
+/// Removes the command's tap, and writes a line with the outcome. A response that only asks for a retry gets no line,
+/// unless `must_log_any_refusal` is set.
 fn record_command<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
@@ -207,6 +217,8 @@ fn record_command<S: Environment>(
     write_line(context, records, command, outcome);
 }
 
+/// Writes the command's line and adds its audit record to `records`, unless it duplicates the last line within
+/// `JOURNAL_WINDOW_NS`.
 fn write_line<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,

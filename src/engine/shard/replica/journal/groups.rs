@@ -1,11 +1,11 @@
-//! Writes lines to the node's log about changes in groups: their leaders, members and versions.
+//! Writes lines to the node's text log about changes in Raft groups: their leaders, members and versions.
 //!
-//! One failure can affect thousands of groups. So changes are collected for a second, and the same change in many
-//! groups becomes one line.
+//! One failure can affect thousands of groups. So lines are written in batches, one second apart, and the same change
+//! in many groups becomes one line.
 //!
-//! Every replica reports changes of leader, because a crashed leader cannot report its own loss. Changes of members and
-//! versions are reported only by the leader, and only for entries that its log did not have at startup. This keeps a
-//! restart, or a follower that catches up, from reporting them again.
+//! Every replica reports changes of leader, because a crashed leader cannot report that it is gone. Only the leader
+//! reports changes of members and versions, so that a follower that catches up does not repeat them. The leader skips
+//! the entries that its Raft log already had at startup, so that a restart does not repeat them either.
 
 use crate::codes::Code;
 use crate::limits::JOURNAL_SUMMARIES_MAX;
@@ -19,9 +19,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// After lines about groups were written, further changes are collected for this long.
+/// The minimum time between two batches of lines, except at shutdown.
 const GATHERING_NS: u64 = SECOND_NS;
-/// A group is reported once this replica has known no leader for this long.
+/// How long a replica must be without a known leader before its group is reported as leaderless.
 const LEADERLESS_NS: u64 = 3 * SECOND_NS;
 
 /// The state that decides which changes of one replica are reported.
@@ -29,7 +29,7 @@ const LEADERLESS_NS: u64 = 3 * SECOND_NS;
 pub(crate) struct GroupJournal {
     /// The node and term of the last leader that was reported.
     leader: Option<(NodeId, Term)>,
-    /// The last index of the log when the replica started. Entries up to this index are not reported.
+    /// The last index of the Raft log when the replica started. Entries up to this index are not reported.
     last_at_start: Index,
 }
 
@@ -55,6 +55,7 @@ struct Summary {
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
     open: Vec<Summary>,
+    /// The earliest time at which the next batch of lines may be written.
     due_ns: u64,
 }
 
@@ -67,10 +68,12 @@ pub(super) struct LeaderlessGroups {
 }
 
 impl Journal {
+    /// Queues a change of `group` for the next batch of lines. Merges it with the same change in other groups if
+    /// possible.
     fn add(&mut self, code: Code, text: String, group: &Group) {
         let (id, term, open) = (group.id(), group.replica.term(), &mut self.summaries.open);
-        // Merge only into a summary that follows the group's previous change, so that the lines about each group stay
-        // in order.
+        // Keep the lines about each group in order: merge only into a summary that comes after the last summary that
+        // mentions this group.
         let last_position = open.iter().rposition(|it| it.groups.contains_key(&id));
         let mut later = open.iter_mut().skip(last_position.map_or(0, |it| it + 1));
         if let Some(summary) = later.find(|it| it.code == code && it.text == text) {
@@ -85,8 +88,8 @@ impl Journal {
 }
 
 impl Group {
-    /// Called when the role, the term or the known leader may have changed. Reports a new leader, or notes since when
-    /// the replica has known no leader.
+    /// Reports a new leader, or records the time at which the replica lost its leader. Called when the role, the term
+    /// or the known leader may have changed.
     #[cold]
     pub(crate) fn note_leader<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (id, journal) = (self.id(), &mut context.journal);
@@ -98,6 +101,7 @@ impl Group {
             }
             return;
         }
+        // Report the end of a time without a leader only if its start was reported.
         let since_ns = leaderless.since_ns.remove(&id);
         if let Some(since_ns) = since_ns.filter(|_| !leaderless.unreported.remove(&id)) {
             let seconds = (context.now_ns - since_ns) / SECOND_NS;
@@ -107,7 +111,8 @@ impl Group {
                 self,
             );
         }
-        // A new replica can hear from its leader before it knows the members, and so the leader's node.
+        // A new replica can hear from its leader before it knows the members. It then cannot tell which node the leader
+        // is on.
         let Some(node) = self.routing().leader_node() else {
             return;
         };
@@ -147,8 +152,9 @@ impl Group {
         context.journal.add(Code::MembersChanged, text, self);
     }
 
-    /// Called when the settings entry at `index` is applied. Reports it if it raised a version. Changed options are not
-    /// reported here, because the operator's command has its own line.
+    /// Called when the entry at `index`, which changes the group's settings, is applied. Reports the entry if it raised
+    /// the version of the state machine, or the version of Margay's own behaviour (the *rules*). An entry that only
+    /// changes options is not reported here, because the operator's command has its own line.
     pub(crate) fn note_versions<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -163,13 +169,14 @@ impl Group {
         }
     }
 
+    /// Returns whether this replica is the one that must report the entry at `index`.
     fn must_journal(&self, index: Index) -> bool {
         self.is_leading() && index > self.journal.last_at_start
     }
 }
 
-/// Reports the groups that have had no leader for `LEADERLESS_NS`, and stops tracking groups that are gone or no longer
-/// need a report.
+/// Reports the groups that have had no leader for `LEADERLESS_NS`. Stops tracking a group if it has a leader again, is
+/// gone from this shard, is set aside (quarantined), or is waiting to be restored from a backup.
 pub(super) fn check_leaderless<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let (journal, now_ns) = (&mut context.journal, context.now_ns);
     let LeaderlessGroups {
@@ -196,6 +203,7 @@ pub(super) fn check_leaderless<S: Environment>(groups: &Groups, context: &mut Sh
     }
 }
 
+/// Writes one line for each summary, if the next batch is due or `mode` is `Final`.
 pub(super) fn write_summaries<S: Environment>(context: &mut ShardContext<S>, mode: FlushMode) {
     let Journal {
         summaries, lines, ..

@@ -1,8 +1,8 @@
-//! Rate-limits the lines that the shard's event journal writes to the node's log, so that a flood of events cannot fill
+//! Rate-limits the lines that a shard writes to the node's text log about events, so that a flood of events cannot fill
 //! that log.
 //!
-//! Each message code may have a fixed number of lines in each time window. At the end of a window, one line for each
-//! affected code reports how many lines were dropped.
+//! Each line has a `Code`, which names its kind of event. At most `JOURNAL_LINES_MAX` lines of each code are written in
+//! each time window. At the end of a window, one line for each affected code reports how many lines were dropped.
 
 use crate::codes::Code;
 use crate::limits::{JOURNAL_LINES_MAX, JOURNAL_WINDOW_NS};
@@ -31,6 +31,7 @@ pub(super) struct LineLimiter {
 }
 
 impl LineLimiter {
+    /// Adds a line to `notices`, the queue for the node's log. Drops the line if its code has reached the limit.
     pub(super) fn write(
         &mut self,
         code: Code,
@@ -68,8 +69,8 @@ impl LineLimiter {
         self.counts.entry(code).or_default().left_out += 1;
     }
 
-    /// Starts a new window if the current window is over or `mode` is `Final`, and reports how many lines were dropped
-    /// in it.
+    /// If the current window is over or `mode` is `Final`, reports how many lines were dropped in that window, and
+    /// starts a new window.
     pub(super) fn end_window(&mut self, now_ns: u64, mode: FlushMode, notices: &mut Notices) {
         if now_ns < self.since_ns + JOURNAL_WINDOW_NS && mode == FlushMode::Periodic {
             return;

@@ -1,16 +1,14 @@
 //! Writes the shard's *journal*: the lines in the node's text log that record events, such as elections and operator
 //! commands.
 //!
-//! The health report only shows problems while they last. The journal lets an operator reconstruct later what has
-//! happened.
+//! The node's health report only shows problems while they last. The journal lets an operator reconstruct later what
+//! has happened.
 //!
-//! ```text
-//!   groups     leaders, members and versions, merged across groups ──┐
-//!   commands   operator commands and their outcomes ─────────────────┼──> line_limiter ──> the node's log
-//!   others     bootstrap, nodes, slow writes (through `record`) ─────┘
-//! ```
+//! Lines have three sources, and `line_limiter` rate-limits all of them:
 //!
-//! `wording` describes operator commands in words.
+//! * `groups` reports changes of leaders, members and versions.
+//! * `commands` reports operator commands and their outcomes, in the words that `wording` provides.
+//! * Other modules call `ShardContext::record`, for example for a bootstrap or a slow write.
 //!
 //! Invariants:
 //!
@@ -49,6 +47,7 @@ pub(crate) struct Journal {
 /// Tells `write` whether to write only the lines that are due, or all pending lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FlushMode {
+    /// Only the lines that are due are written.
     Periodic,
     /// The shard is about to stop, so all pending lines must be written.
     Final,
@@ -79,8 +78,8 @@ impl<S: Environment> ShardContext<S> {
     }
 }
 
-/// Describes the differences between two versions of the table of nodes, with one text for each new or changed node. A
-/// node that has both joined and left in between is omitted.
+/// Describes the differences between two versions of the cluster's table of nodes, with one text for each new or
+/// changed node. Omits a node that is absent from `before` and has already left in `after`.
 pub(crate) fn node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String> {
     let describe = |row: &NodeRow| {
         let end = row.end.map(|end| format!(": {end}")).unwrap_or_default();

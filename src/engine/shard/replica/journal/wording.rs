@@ -1,8 +1,8 @@
-//! Describes operator requests and their responses in words, for the node's log and the audit records.
+//! Describes operator requests and their responses in words, for the node's text log and the audit records.
 //!
 //! `wording_of` excludes some requests, such as those that change nothing or are only one step of a larger operation. A
-//! request that it does not mention at all is described by the name of its variant, so that a new kind of request is
-//! logged by default.
+//! request without its own match arm is described by the name of its variant, so a new kind of request is logged by
+//! default.
 
 use crate::shard::parts::node_states::NodeStates;
 use margay_types::{GroupId, Incarnation, NodeId};
@@ -22,11 +22,13 @@ const NAMED_MAX: usize = 12;
 #[derive(Debug)]
 pub(super) struct Wording {
     text: String,
+    /// Returns `None` if it cannot describe the response.
     outcome: fn(&[u8]) -> Option<String>,
 }
 
 impl Wording {
-    /// Creates the wording for a request whose response is an enum. The name of the variant describes the outcome.
+    /// Creates the wording for a request whose response is an enum. The outcome is described by the name of the
+    /// response's variant. The first argument only selects the type `R`.
     fn of<R: Request<Answer: Debug>>(_: &R, text: String) -> Self {
         let outcome = |output: &[u8]| Some(variant_label(&read_answer::<R>(output).ok()?));
         Self { text, outcome }
@@ -38,6 +40,7 @@ impl Wording {
         Self { text, outcome }
     }
 
+    /// Describes the outcome, given the encoded response `output`. Falls back to "answered".
     pub(super) fn outcome(&self, output: &[u8]) -> String {
         (self.outcome)(output).unwrap_or_else(|| "answered".to_owned())
     }
@@ -54,6 +57,7 @@ impl Display for Wording {
 pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Option<Wording> {
     use OperatorRequest as Operation;
     let group = request.group();
+    // A dry run (`Intent::Plan`) is not logged.
     let unless_planned = |intent: Intent| (intent == Intent::Begin).then_some(());
     Some(match request {
         Operation::Map(_)
@@ -104,11 +108,11 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             Wording::of(it, format!("restore keyspace {}", it.asked.name))
         }
         Operation::BackupStep(it) => {
-            // A backup begins by pinning a checkpoint of group 0, the metadata group. It requests the pin many times
-            // but releases it only once, so the release is the request that is logged.
+            // Log one request for each backup. A backup begins by pinning a checkpoint of group 0, the metadata group.
+            // It sends the pin request many times, but the release request only once, so log the release.
             (it.group == GroupId::SYSTEM && it.action == BackupAction::Release).then_some(())?;
-            // Include the id of the backup run. Otherwise the line of a second backup would be suppressed as a
-            // duplicate.
+            // Include the top 24 bits of the backup's run id. Otherwise the line of a second backup would be suppressed
+            // as a duplicate.
             Wording::plain(format!("begin a backup, run {:x}", it.run >> 40))
         }
         Operation::BackupFinished(it) => {
@@ -216,6 +220,8 @@ fn describe_replace(request: &NodeReplace) -> String {
     }
 }
 
+/// Returns the wording for an upgrade, or `None` if the request raises no version. The *rules* are the version of
+/// Margay's own behaviour in the cluster.
 fn upgrade_wording(request: &UpgradeRequest) -> Option<Wording> {
     let raise = request.raise.as_ref()?;
     let machines = raise
@@ -264,6 +270,7 @@ fn describe_addresses(moved: &[NodeAddress]) -> String {
     format!("set the addresses of {}", format_list("node", addresses))
 }
 
+/// Describes an operator's order to change the placement of replicas.
 fn order(order: &Order) -> String {
     match order {
         Order::Move { group, from, to } => {
@@ -287,12 +294,16 @@ fn order(order: &Order) -> String {
     }
 }
 
+/// Describes a step of a group's recovery. Returns `None` for `Look`, which changes nothing.
 fn step(step: &RecoverStep) -> Option<String> {
     (*step != RecoverStep::Look).then(|| variant_label(step))
 }
 
 /// Returns the name of an enum variant in lowercase words, without its data. For example, `Refused(BadName)` becomes
 /// `refused: bad name`.
+///
+/// The name is parsed from the `Debug` output. The wrappers `Answered` and `Step` are skipped, and `Ok` becomes
+/// `accepted`.
 fn variant_label(value: &impl Debug) -> String {
     let mut label = String::new();
     for part in format!("{value:?}").split('(') {
@@ -316,7 +327,8 @@ fn variant_label(value: &impl Debug) -> String {
     label
 }
 
-/// Formats a list as `group 1` or `groups 1 2 3`. A long list shows its first items, and the number of the others.
+/// Formats a list as `group 1` or `groups 1 2 3`. A list of more than `NAMED_MAX` items is cut off, and ends like
+/// `and 5 more`.
 pub(super) fn format_list(noun: &str, all: impl ExactSizeIterator<Item: Display>) -> String {
     let count = all.len();
     let named: String = all.take(NAMED_MAX).map(|it| format!(" {it}")).collect();

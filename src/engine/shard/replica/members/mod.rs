@@ -1,9 +1,9 @@
-//! Changes the members of a running group, and verifies that peers mean the same group.
+//! Changes the members of a running Raft group, and guards against two different groups that have the same id.
 //!
-//! Members change when group 0, which has the cluster's metadata, wants the group on other nodes, or when a replica is
-//! damaged or lost. The group's leader carries out the change.
+//! Group 0 stores the cluster's metadata. A group's members change when group 0 moves the group to other nodes, or when
+//! a replica is damaged or lost. The group's own leader carries out the change.
 //!
-//! * `reconfiguration` accepts the requests of group 0, executes the steps, and reports the result.
+//! * `reconfiguration` accepts the requests of group 0, changes the members step by step, and reports the result.
 //! * `next_step` computes the next step towards the requested members.
 //! * `replica_replacement` replaces a replica by a new replica on the same node.
 //! * `removal_proofs` proves to a removed member that it may shut down.

@@ -1,16 +1,19 @@
-//! Computes the next step that takes a group from its current members towards the requested members.
+//! Computes the next step that takes a Raft group from its current members towards the requested members (`Wishes`).
 //!
 //! A change takes several steps, and the leader may fail between any two. The computation keeps no state of its own, so
 //! a new leader continues where the previous leader stopped.
 //!
-//! A *learner* is a member without a vote. Its *intent* says whether it is to become a voter or to stay passive. A
-//! learner without an intent is the replacement for the voter on its own node. The steps are tried in this order:
+//! A *learner* is a member without a vote. Its *intent* is `Vote` if it is to become a voter, `Passive` if it is to
+//! stay a learner, or `Demoted` if it is a former voter that stays as a learner. A learner without an intent is a
+//! *replacement*: it is to take the place of the voter on its own node.
+//!
+//! The steps are tried in this order:
 //!
 //! 1. Add a learner on each requested node that has no member, and remove the learners that are not requested.
 //! 2. Let a replacement that has caught up take over the vote of the voter on its node.
 //! 3. When all joining learners have caught up, promote them and remove the leaving voters, in one step of joint
-//!    consensus. A majority of the resulting voters must be up to date. A leader that is to leave first transfers its
-//!    leadership.
+//!    consensus. A majority of the resulting voters must be up to date. If the leader is leaving, it first transfers
+//!    its leadership.
 //!
 //! Leaving voters that have stopped responding may be removed earlier; see `voter_step`.
 
@@ -24,7 +27,8 @@ use margay_wire::peer::{Hold, Wishes};
 pub(super) enum Fitness {
     /// The member has not responded for an election timeout.
     Silent,
-    /// The member lacks entries, has lost data in a disk rollback, or has not had time to respond.
+    /// The member is neither silent nor up to date. For example, it lacks entries, has lost data in a disk rollback, or
+    /// has not had time to respond.
     Behind,
     /// The member responds and has caught up, so a quorum can rely on it.
     UpToDate,
@@ -33,9 +37,10 @@ pub(super) enum Fitness {
 /// The next action of the leader in a membership change.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NextStep {
-    /// Do nothing, because the members are as requested.
+    /// Do nothing, because the members are as requested. If there is no request, this only means that no replacement
+    /// can advance now.
     Done,
-    /// Wait. If the obstacle may not go away by itself, the `Hold` names it.
+    /// Wait. The `Hold`, if any, names an obstacle that may not go away by itself.
     Wait(Option<Hold>),
     /// Change the configuration to these members.
     Change(TargetMembers),
@@ -97,8 +102,9 @@ impl StepPlanner<'_> {
         (self.fitness)(member) == fitness
     }
 
-    /// Returns the learner on `node` if it is a demoted voter. If the node has no learner, returns its voter, if any.
-    /// These members may have voted, so they must not be created again under the same replica number.
+    /// Returns the member on `node` that may have voted, and so must not be created again under the same replica
+    /// number. If the node has a learner, only that learner is considered, and it is returned if it is `Demoted`.
+    /// Otherwise returns the node's voter, if any.
     fn voter_or_demoted_at(&self, node: NodeId) -> Option<Member> {
         let has_voted =
             |it: &Member| self.configuration.intent_of(it.number) == Some(LearnerIntent::Demoted);
@@ -108,6 +114,10 @@ impl StepPlanner<'_> {
         }
     }
 
+    /// Plans step 1: returns the current members, with learners added and removed as `request` requires.
+    ///
+    /// `request.renew` lists the nodes whose data directories were replaced. Such a node gets a new learner if its
+    /// voter or demoted voter is silent.
     fn with_learners_for(&self, request: &Wishes) -> Result<TargetMembers, Hold> {
         let mut target = TargetMembers::of(self.configuration);
         target.wanted_at = request.wanted_at.clone();
@@ -140,8 +150,8 @@ impl StepPlanner<'_> {
                 let number = greatest;
                 target.set_learner(Member { number, node }, voter.is_none().then_some(intent));
             } else if let (None, Some(learner)) = (voter, learner) {
-                // A passive learner that is to become a voter keeps its intent, because it is promoted anyway once it
-                // is up to date.
+                // Change the intent only to `Passive`. A passive learner that is to become a voter needs no new intent,
+                // because `voter_step` promotes any up-to-date learner on a node in `request.voters`.
                 let known = self.configuration.intent_of(learner.number);
                 if intent == LearnerIntent::Passive && known != Some(LearnerIntent::Demoted) {
                     target.set_learner(learner, Some(intent));
@@ -154,6 +164,8 @@ impl StepPlanner<'_> {
         }
     }
 
+    /// Plans step 2: moves a vote to a replacement that has caught up. If the newest replacement is for the leader
+    /// itself, hands over leadership first. Returns `None` if no replacement can advance.
     fn replacement_step(&self) -> Option<NextStep> {
         let learners = self.configuration.learners.iter().copied();
         let mut new = learners.filter(|it| self.configuration.intent_of(it.number).is_none());
@@ -168,17 +180,18 @@ impl StepPlanner<'_> {
             target.remove(old.number);
         }
         target.set_voter(ready);
-        // A forced recovery lets a group continue without its quorum. If that happens in the middle of a change, there
-        // may be more replacements than the limit of voters allows.
+        // Check the limit of voters. If an operator has forced the group to continue without its quorum in the middle
+        // of a change, there may be more replacements than the limit allows.
         (target.voters.len() <= VOTERS_MAX).then_some(NextStep::Change(target))
     }
 
+    /// Plans step 3: promotes the joining learners, and removes the leaving voters.
     fn voter_step(&self, request: &Wishes) -> NextStep {
         let Configuration {
             voters, learners, ..
         } = self.configuration;
-        // A responsive voter with a replacement on its node may be shut down by that node at any moment, so no other
-        // change can rely on it.
+        // A node shuts down its voter when it creates the replacement, which can happen at any moment. So wait while a
+        // responsive voter has a replacement, because no other change can rely on that voter.
         let may_end = |it: &Member| {
             self.learner_at(it.node).is_some() && !self.has_fitness(*it, Fitness::Silent)
         };
@@ -191,17 +204,19 @@ impl StepPlanner<'_> {
         let (ready, unready): (Vec<_>, Vec<_>) =
             joining.partition(|it| self.has_fitness(*it, Fitness::UpToDate));
         let mut leaving: Vec<Member> = voters.iter().copied().filter(|it| !is_wanted(it)).collect();
+        // Silent voters come first. The leader counts as up to date, so it comes last.
         leaving.sort_by_key(|it| ((self.fitness)(*it), it.number == self.leader));
         let silent = leaving.partition_point(|it| self.has_fitness(*it, Fitness::Silent));
         if !unready.is_empty() {
-            // Do not wait for all joining learners if voters have failed. Exchange as many silent voters as there are
-            // ready learners.
+            // Some learners are not ready, but do not let that delay the removal of failed voters. Swap silent voters
+            // for ready learners, one for one.
             let count = ready.len().min(silent);
             return self.joint_step(request, &ready[..count], &leaving[..count]);
         }
         match self.joint_step(request, &ready, &leaving) {
-            // A voter that has lost data counts as up to date only after it has heard from all other voters. A silent
-            // voter would prevent that, so remove the silent voters first.
+            // Too few of the resulting voters are up to date. The silent voters may be the cause: a voter that has lost
+            // data counts as up to date only after it has heard from all other voters. So remove the silent voters
+            // first.
             NextStep::Wait(Some(Hold::NoQuorum { .. })) if silent > 0 => {
                 self.joint_step(request, &[], &leaving[..silent])
             }
@@ -239,8 +254,9 @@ impl StepPlanner<'_> {
             Some((last, _)) if last.number == self.leader && !fit.is_empty() => {
                 NextStep::HandOver(fit)
             }
-            // Leadership can only go to a voter, and none of the remaining voters is up to date. So the leader stays
-            // for one more step if possible.
+            // The leader is leaving, but no other current voter that stays is up to date, so none can take over. Keep
+            // the leader for one more step, and promote as many learners as fit. If that step would change nothing,
+            // remove the leader anyway.
             Some((last, others)) if last.number == self.leader => {
                 let free_slots = VOTERS_MAX + others.len() - self.configuration.voters.len();
                 match (free_slots, others) {
@@ -254,8 +270,8 @@ impl StepPlanner<'_> {
         }
     }
 
-    /// Returns the result for the case that no step is possible: `Wait` if the change still depends on some member, and
-    /// otherwise `Done`.
+    /// Called when no step is possible. Returns `Wait` if the change still depends on some member, and otherwise
+    /// `Done`.
     fn wait_step(&self, request: &Wishes) -> NextStep {
         let learners = self.configuration.learners.iter().copied();
         let awaited = learners.filter(|it| {

@@ -1,17 +1,22 @@
-//! Carries out membership changes on a group's leader, and reports each committed configuration to group 0.
+//! Carries out membership changes on a Raft group's leader, and reports each committed configuration to group 0.
 //!
-//! Group 0 has the cluster's metadata, and decides on which nodes each group should have replicas. But only the group's
-//! own leader can change its Raft configuration, and that takes several steps:
+//! Group 0 stores the cluster's metadata, and decides on which nodes each group should have replicas. But only the
+//! group's own leader can change its Raft configuration, and that takes several steps:
 //!
-//! 1. Group 0 sends a *request* (`Wishes`) with the desired members. The leader keeps it until it is fulfilled.
+//! 1. Group 0 sends a *request* (`Wishes`) with the desired members. The leader keeps the request until it is
+//!    fulfilled.
 //! 2. Whenever the previous step is committed, the leader asks `next_step` for the next step, and passes it to the Raft
 //!    core.
-//! 3. The leader *invites* the nodes of new learners, which asks them to create their replicas. Nodes whose member was
-//!    removed get a proof of the removal.
+//! 3. The leader *invites* the nodes of new learners, which means that it asks them to create their replicas. Nodes
+//!    whose member was removed get a proof of the removal.
 //! 4. The leader reports each committed configuration to group 0, until group 0 acknowledges it.
 //!
-//! The leader forgets the request when its term ends, so group 0 repeats it. The configuration stores only the
-//! request's version (`wanted_at`), so that later leaders also refuse older requests.
+//! The leader forgets the request when its term ends, so group 0 repeats it. Each request has a version, `wanted_at`,
+//! which is a position in the log of group 0. The configuration stores that version, so that later leaders can refuse
+//! outdated requests.
+//!
+//! In a *forced recovery*, an operator lets a group continue without its quorum. That begins a new *history* of the
+//! group.
 
 use crate::limits::{INVITATION_PAUSE_NS, TICK_NS};
 use crate::shard::parts::Environment;
@@ -31,11 +36,11 @@ const NEW_REPLICA_HURRY_NS: u64 = 20 * TICK_NS;
 const CHANGE_HURRY_TICKS: u64 = 100;
 /// The number of ticks between two reports of a configuration that group 0 has not acknowledged.
 const REPORT_INTERVAL_TICKS: u64 = 100;
-/// An upper bound on the size of an encoded configuration, with the maximum number of members and the longest lists of
+/// An upper bound on the size of an encoded configuration. It allows for the maximum number of members, and of recorded
 /// forced recoveries.
 const CONFIGURATION_BYTES_MAX: usize = 9 << 10;
-/// The assumed size of an entry when the progress of a new replica is estimated. The leader does not know the sizes of
-/// old entries.
+/// The assumed size of a log entry, for estimating the progress of a new replica. The leader does not know the real
+/// sizes of old entries.
 const ENTRY_BYTES_GUESSED: u64 = 256;
 
 /// The membership change that a leader is working on. Most leaders have none.
@@ -44,9 +49,10 @@ pub(crate) struct Reconfiguration(Option<Box<MembershipChange>>);
 
 #[derive(Debug, Default)]
 struct MembershipChange {
+    /// The accepted request of group 0, until it is fulfilled.
     request: Option<Wishes>,
-    /// The tick at which the request arrived. The request's `renew` lists nodes that may have lost their data
-    /// directory. Responses from these nodes before this tick are ignored.
+    /// The tick at which the request arrived. The nodes in the request's `renew` list may have lost their data
+    /// directories, so only their responses after this tick show that their replicas still exist.
     requested_tick: u64,
     /// Whether group 0 still has to acknowledge the current configuration.
     is_unacknowledged: bool,
@@ -54,8 +60,8 @@ struct MembershipChange {
     reported: Option<(Index, u64)>,
     /// The time at which nodes were last invited to create the learners of the current configuration.
     invited_ns: Option<u64>,
-    /// The nodes that had a member before the latest configuration change. Those that no longer have one get a proof of
-    /// the removal.
+    /// The nodes that had a member before the latest configuration change. If such a node no longer has a member, it is
+    /// sent a proof of the removal.
     former: Vec<NodeId>,
 }
 
@@ -64,11 +70,13 @@ struct MembershipChange {
 struct ChangeOutcome {
     /// The version of the request, if the request has been fulfilled.
     settled: Option<Revision>,
+    /// The obstacle that blocks the request, or the reason why it was refused.
     hold: Option<Hold>,
 }
 
 impl Task for Reconfiguration {
-    // This task need not keep an idle group awake, because each visit wakes the group anyway.
+    // This task need not stop an idle group from suspending its heartbeats (quiescing), because each periodic visit of
+    // the group wakes it anyway.
     const PREVENTS_QUIESCENCE: bool = false;
 
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
@@ -91,10 +99,13 @@ impl Group {
         let Some(mut leader) = self.as_leader() else {
             return;
         };
+        // There is nothing to do if the group still has its initial configuration, in the oldest encoding.
         let is_plain = leader.replica.configuration().fits_version_1();
         if is_plain && leader.replica.configuration_index() == Index::ZERO {
             return;
         }
+        // Reports and proofs of removal need the cluster version (*rules*) `MEMBERS`. A configuration that needs the
+        // newer encoding implies that version.
         let is_known = !is_plain || context.versions.rules() >= Rules::MEMBERS;
         let former = leader.replica.committed_configuration().members();
         let former: Vec<NodeId> = former.map(|it| it.node).filter(|_| is_known).collect();
@@ -108,9 +119,10 @@ impl Group {
             .hurry(id, context.alarms.tick() + CHANGE_HURRY_TICKS);
     }
 
-    /// Called when the node that has the replicas `members` is connected again. A passive member (a non-voting replica
-    /// that serves reads) may still have to be created there. So if `members` includes one, the leader allows
-    /// invitations to be sent again.
+    /// Called when the connection to a node is restored. `members` are the group's replicas on that node.
+    ///
+    /// If one of them is passive (a permanent learner that serves reads), the node may not have created it yet. So the
+    /// leader allows invitations to be sent again.
     pub(crate) fn on_members_reconnected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -125,9 +137,10 @@ impl Group {
         }
     }
 
-    /// Handles a message from group 0, which may carry a request, and responds with a report. The leader ignores the
-    /// message until it has committed an entry of its term. Until then, it does not know which configuration is
-    /// committed.
+    /// Handles a message from group 0, which may carry a request, and responds with a report.
+    ///
+    /// Ignores the message until the leader has committed an entry of its term, because only then does the leader know
+    /// which configuration is committed.
     pub(crate) fn on_placement_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -224,8 +237,9 @@ impl Group {
         }
     }
 
-    /// Transfers leadership to a voter that satisfies `is_fit` and whose state machine is running. If the local machine
-    /// has stopped, a voter with a stopped machine is accepted too, because it is no worse as a leader.
+    /// Transfers leadership to a voter that satisfies `is_fit` and whose state machine is running. If the leader's own
+    /// machine is not running, falls back to any voter that satisfies `is_fit`, because such a voter is no worse as a
+    /// leader.
     pub(super) fn hand_over_to_any<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -236,6 +250,8 @@ impl Group {
         self.hand_over(context, |it| is_stopped && is_fit(it.number));
     }
 
+    /// Proposes the configuration `target`. Fails with `TooEarly` if a backup has paused the leader's appends, or if
+    /// the log has no space.
     pub(super) fn change_members_to<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -286,6 +302,9 @@ impl Leader<'_> {
             && !self.replica.configuration().is_joint()
     }
 
+    /// Stores `request` as the request to work on, or returns the reason for refusing it. The request must not be
+    /// outdated, and must have valid members. Unless it repeats an accepted request, it must have been made for the
+    /// committed configuration.
     fn accept_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -296,16 +315,17 @@ impl Leader<'_> {
         let taken = self.change_request().map_or(written, |it| &it.wanted_at);
         let own = context.nodes.revision().history.number();
         let is_current = match self.id() {
-            // This replica is itself the leader of group 0, so a request from another node comes from a deposed leader.
+            // This group is group 0, and this replica leads it. So a request from another node comes from a deposed
+            // leader.
             GroupId::SYSTEM => from == context.node,
-            // A forced recovery (a restart without a quorum) of group 0 begins a new *history* of that group. Accept
-            // only requests from the history that this node knows, or from a continuation of it.
+            // Accept only requests from the history of group 0 that this node knows, or from a continuation of that
+            // history.
             _ if request.wanted_at.history.recoveries_since(own).is_none() => false,
             _ => match request.wanted_at.partial_cmp(taken) {
                 Some(order) => order.is_ge(),
-                // The two requests come from forked histories of group 0, so their versions cannot be compared, and the
-                // earlier sender may be gone forever. Accept the request if it was made for the committed
-                // configuration.
+                // The new and the previous request come from forked histories of group 0, so their versions cannot be
+                // compared. The previous sender may be gone forever, so accept the new request if it was made for the
+                // committed configuration.
                 None => request.expected == self.committed_revision(),
             },
         };
@@ -335,8 +355,8 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Plans the next step, and sends the pending proofs of removal. Returns `None` while the previous step is in
-    /// progress, or while the node's disk format does not allow the request yet.
+    /// Sends the pending proofs of removal, and plans the next step. Does neither and returns `None` while the previous
+    /// step is in progress, or while a request waits for an upgrade of the node's disk format.
     fn next_step<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Option<NextStep> {
         let mut request = self.change_request().cloned();
         let is_allowed = request.is_none() || context.format.request(Rules::MEMBERS);
@@ -350,9 +370,9 @@ impl Leader<'_> {
         former.dedup();
         former.iter().for_each(|it| self.send_proof(context, *it));
         let configuration = self.replica.configuration();
-        // Group 0 can also be the subject of a request. Its configuration then does not store the request's version.
-        // That is unnecessary, because such requests come from this node and cannot arrive late. It would also loop:
-        // storing the version appends an entry to group 0, which gives the next request a newer version.
+        // When group 0 changes its own members, keep the request's version out of its configuration. Storing the
+        // version would append an entry to group 0, which would give the next request a newer version, and so on
+        // forever. The version is not needed either, because these requests come from this node and cannot arrive late.
         if let Some(request) = request.as_mut().filter(|_| self.id() == GroupId::SYSTEM) {
             request.wanted_at = configuration.plan().wanted_at.clone();
         }
@@ -373,7 +393,8 @@ impl Leader<'_> {
         Some(planner.next_step(request.as_ref()))
     }
 
-    /// Assesses the member `number`. It counts as up to date only if it has responded within the last `since_ticks`.
+    /// Assesses the member `number`. The leader itself is always up to date. Another member can be up to date only if
+    /// it has responded within the last `since_ticks`.
     fn fitness_of(&self, number: ReplicaNumber, since_ticks: u64) -> Fitness {
         let Some(member) = self.replica.progress().find(|it| it.number == number) else {
             return Fitness::UpToDate;
@@ -410,6 +431,7 @@ impl Leader<'_> {
         }
     }
 
+    /// Returns whether the leader still has work for the membership change, such as a step, a report or an invitation.
     fn has_change_left<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let configuration = self.replica.configuration();
         let is_awaited = |learner: &Member| match configuration.intent_of(learner.number) {
@@ -474,6 +496,7 @@ impl Leader<'_> {
         context.steps.send(to, StepWord::Report(report));
     }
 
+    /// Estimates how many bytes the learner `member` has received, and how many it still needs in order to catch up.
     fn fill_progress_of(&self, member: Member) -> Filling {
         let known = self
             .replica
@@ -481,6 +504,8 @@ impl Leader<'_> {
             .find(|it| it.number == member.number);
         let has = known.map_or(Index::ZERO, |it| it.match_index);
         let floor = self.replica.log_floor().index;
+        // If the log has been compacted, the learner needs a checkpoint, and also the older entries that the checkpoint
+        // still refers to (the *kept* entries).
         let live_bytes = self.kept.live_at_checkpoint().bytes();
         let state_bytes = match floor > Index::ZERO {
             true => self.checkpoints.bytes() + live_bytes,

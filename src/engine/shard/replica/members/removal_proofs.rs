@@ -1,7 +1,8 @@
-//! Builds the proofs with which a leader tells a node that its replica was removed from the group.
+//! Builds the proofs with which a Raft leader tells a node that its replica was removed from the group.
 //!
 //! A removed replica gets no more entries, so it may never see its removal committed. But it must not delete its data
-//! on a mere suspicion. So it stays until a leader confirms that the committed configuration has no member on its node.
+//! on a mere suspicion. So it keeps its data until a leader confirms that the committed configuration has no member on
+//! its node.
 
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::{Group, Leader, ShardContext};
@@ -10,9 +11,11 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::peer::{Proof, RemovalWord, write_removal_word};
 
 impl Leader<'_> {
-    /// Returns a proof that the group has no member on `node`. Returns `None` if the committed or the current
-    /// configuration has one, or if this leader has not committed an entry of its term. Group 0, the metadata group,
-    /// issues no proofs.
+    /// Returns a proof that the group has no member on `node`. Returns `None` in these cases:
+    ///
+    /// * The committed or the current configuration has a member on `node`.
+    /// * This leader has not committed an entry of its term.
+    /// * The group is group 0, the metadata group.
     pub(crate) fn proof_for(&self, node: NodeId) -> Option<Proof> {
         let committed = self.replica.committed_configuration();
         let mut members = committed
@@ -31,7 +34,8 @@ impl Leader<'_> {
         })
     }
 
-    /// Sends `node` a proof if it no longer has a member. If the message is lost, the node asks for the proof itself.
+    /// Sends a proof to `node` if the group no longer has a member there. If the message is lost, the node asks for the
+    /// proof itself.
     pub(super) fn send_proof<S: Environment>(&self, context: &mut ShardContext<S>, node: NodeId) {
         if let Some(proof) = self.proof_for(node) {
             let peer = context.peers.peer_of(node, self.id());
@@ -41,11 +45,12 @@ impl Leader<'_> {
 }
 
 impl Group {
-    /// Returns whether this removed replica has committed entries that the rest of its group does not have.
+    /// Returns whether this removed replica has committed entries that the rest of its group does not have. It returns
+    /// `true` in two cases:
     ///
-    /// That is the case if its lineage (the terms of its committed entries) contradicts the lineage in `proof`. It is
-    /// also assumed if the replica leads as the sole voter. A sole voter would have had to commit its own removal, so
-    /// its disk must have been rolled back, even if the lineages agree.
+    /// * The replica's *lineage* (the terms of its committed entries) contradicts the lineage in `proof`.
+    /// * The replica leads as the sole voter. Only this replica could then have committed its removal, yet it does not
+    ///   know of the removal. So its disk must have been rolled back.
     pub(crate) fn has_committed_separately(&self, proof: &Proof) -> bool {
         let lineage = Lineage::decode(&proof.lineage).unwrap_or_default();
         let own = self.replica.committed_lineage();

@@ -3,7 +3,7 @@
 //! A replica that has lost data must not vote again under its old identity. So the node gets a new replica with the
 //! next unused replica number:
 //!
-//! 1. On the request of an operator or of the node, the leader adds the new replica as a learner (a member without a
+//! 1. At the request of an operator or of the node, the leader adds the new replica as a learner (a member without a
 //!    vote).
 //! 2. When that entry is committed, the leader sends the node an *invitation*. The node then shuts down the old
 //!    replica, and creates the new replica.
@@ -11,12 +11,13 @@
 //! 4. Once the new replica has caught up, one step of joint consensus moves the vote from the old replica to the new
 //!    replica.
 //!
-//! An ordinary learner has an *intent*: to vote later, or to stay passive. A learner without an intent replaces the
-//! voter on its node. The configuration itself thus shows that a replacement is in progress, and any leader continues
-//! it. Otherwise a group could be left with a dead voter because an operator closed a terminal.
+//! An ordinary learner has an *intent* (`LearnerIntent`, imported here as `Purpose`): to vote later, or to stay
+//! passive. A learner without an intent replaces the voter on its node. The configuration itself thus shows that a
+//! replacement is in progress, so any leader can finish it, even after the operator has disconnected. The type `Intent`
+//! is unrelated: it says whether a request is a dry run.
 //!
 //! If the old replica is itself a learner, it is replaced in a single step. The new learner inherits its intent, except
-//! that `Demoted` becomes `Passive`.
+//! that `Demoted` (a former voter) becomes `Passive`.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::parts::Environment;
@@ -39,10 +40,11 @@ const NOT_READY: Refusal = Refusal::NotReady {
 /// A replacement in progress: the new replica, and the old replica on the same node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PendingReplacement {
-    /// The replica that is being replaced. `all_of` sets it to `None` if the node of `new` has no old voter. That
-    /// happens if a forced recovery (an operator let the group continue without its quorum) has removed that voter, or
-    /// if `new` is an ordinary learner that is being promoted. `invite_all` does not need this field, and leaves it
-    /// `None`.
+    /// The replica that is being replaced. It is `None` in these cases:
+    ///
+    /// * A forced recovery, in which an operator lets the group continue without its quorum, has removed the old voter.
+    /// * `new` is an ordinary learner that is being promoted.
+    /// * The value was built by `invite_all`, which does not need this field.
     old: Option<Member>,
     new: Member,
 }
@@ -74,13 +76,14 @@ impl PendingReplacement {
         all.into_iter().find(|exchange| exchange.new.node == node)
     }
 
+    /// Returns the number of the old replica, or the default number if `old` is `None`.
     fn old_number(&self) -> ReplicaNumber {
         self.old.map_or(ReplicaNumber::default(), |old| old.number)
     }
 }
 
-/// Returns whether `learner` is to replace a voter, but a newer replacement is in progress too. The newer replacement
-/// goes first, so the voter on the learner's node must not be shut down yet.
+/// Returns whether `learner` is to replace a voter, but must wait for a newer replacement (one with a higher replica
+/// number). While it waits, the voter on the learner's node must not be shut down.
 pub(crate) fn is_overtaken(configuration: &Configuration, learner: ReplicaNumber) -> bool {
     let all = PendingReplacement::all_of(configuration);
     let is_it = |it: &PendingReplacement| it.new.number == learner && it.old.is_some();
@@ -134,6 +137,8 @@ impl Group {
         }
     }
 
+    /// Adds the new replica as a learner. If the old replica is this leader, hands over leadership instead, and tells
+    /// the requester to retry.
     fn begin_replacing<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -164,6 +169,8 @@ impl Group {
 }
 
 impl Leader<'_> {
+    /// Decides how to handle `request`, without changing anything. `request.replica`, if given, is the number of the
+    /// replica to replace.
     fn plan_replacement<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -171,8 +178,8 @@ impl Leader<'_> {
     ) -> Result<Plan, Refusal> {
         let configuration = self.replica.configuration();
         let exchange = PendingReplacement::at(configuration, request.node);
-        // If a replacement is in progress on that node, just report its progress, unless the new replica has to be
-        // replaced in turn.
+        // If a replacement is in progress on that node, just report its progress. The exception is that the new replica
+        // must itself be replaced, because the request names it or because `must_restart` holds.
         let is_requested = |exchange: &PendingReplacement| match request.replica {
             Some(replica) => replica < exchange.new.number,
             None => !self.must_restart(exchange),
@@ -185,6 +192,7 @@ impl Leader<'_> {
         let old = last.or_else(member);
         let old = match old.map(|old| (old, request.replica.unwrap_or(old.number))) {
             Some((old, wanted)) if wanted == old.number => old,
+            // The node already has a newer replica than the one that the request names.
             Some((old, wanted)) if wanted < old.number => {
                 let replica = old.number;
                 return Ok(Plan::Answer(Replacement::Done { replica }));
@@ -215,9 +223,8 @@ impl Leader<'_> {
         Ok(Plan::Begin(PendingReplacement { old, new }))
     }
 
-    /// Returns whether the replacement `exchange` must be restarted under a new replica number. A restart moves it to
-    /// the front, because the pending replacement with the highest number goes first. It is needed if all of these
-    /// hold:
+    /// Returns whether the replacement `exchange` must be restarted under a new replica number. The pending replacement
+    /// with the highest number goes first, so a restart gives it priority. A restart is needed if all of these hold:
     ///
     /// * It waits for a newer replacement.
     /// * Its new replica does not respond yet.
@@ -247,8 +254,8 @@ impl Leader<'_> {
         if context.versions.rules() < Rules::HEALING {
             return Ok(Err(ReplaceRefusal::RulesNeeded(Rules::HEALING)));
         }
-        // Another pending replacement can wait if its old voter still counts for a quorum and the replica on `node` is
-        // silent.
+        // A pending replacement on another node normally blocks this request. It does not if the replica on `node` is
+        // silent while the other node's old voter still counts for a quorum.
         let can_wait = |learner: &Member| {
             let mut voters = configuration.voters.iter();
             self.is_silent_at(node)
@@ -256,6 +263,7 @@ impl Leader<'_> {
                     .any(|it| it.node == learner.node && self.counts_for_quorum(it, Index::ZERO))
         };
         let has_purpose = |it: &&Member| configuration.intent_of(it.number).is_some();
+        // An ordinary learner has no vote, so replacing it does not endanger the quorum.
         let mut learners = configuration.learners.iter().filter(has_purpose);
         if learners.any(|it| it.node == node) && !configuration.is_joint() {
             return Ok(Ok(()));
@@ -265,7 +273,8 @@ impl Leader<'_> {
         if !others.all(can_wait) || configuration.is_joint() {
             return Ok(Err(ReplaceRefusal::ChangeUnderWay));
         }
-        // A leader that has just been elected does not know yet which members respond.
+        // A newly elected leader does not know yet which members respond. `sticky_ticks` is `None` until a member's
+        // first response.
         let is_unheard = |member: MemberProgress| {
             member.sticky_ticks.is_none()
                 && member.silent < self.replica.election_timeout()
@@ -281,8 +290,8 @@ impl Leader<'_> {
         if others >= needed {
             return Ok(Ok(()));
         }
-        // A voter that responds is only temporarily behind, for example during a slow write. If such voters would
-        // complete the quorum, let the requester retry.
+        // Too few other voters are up to date. But a voter that responds is only temporarily behind, for example during
+        // a slow write. If enough voters respond, let the requester retry.
         let voters = configuration.voters.iter().filter(|it| it.node != node);
         let heard = voters.filter(|voter| {
             let mut progress = self.replica.progress();
@@ -300,8 +309,8 @@ impl Leader<'_> {
         voters.iter().any(|voter| voter.node == node)
     }
 
-    /// Returns whether a quorum can rely on `voter`. It must be this leader, or else be up to date, have the entry at
-    /// `index`, and not be fenced (excluded from quorums after a disk rollback).
+    /// Returns whether a quorum can rely on `voter`. This leader always counts. Another voter must be up to date, have
+    /// the entry at `index`, and not be fenced (excluded from quorums, for example after a disk rollback).
     fn counts_for_quorum(&self, voter: &Member, index: Index) -> bool {
         let mut progress = self.replica.progress();
         let found = progress.find(|it| it.number == voter.number && !it.is_fenced);
@@ -324,8 +333,8 @@ impl Leader<'_> {
         )
     }
 
-    /// Returns whether `member` has responded recently, is being replicated to normally, and lacks at most recently
-    /// committed entries.
+    /// Returns whether `member` has responded recently, is in the normal mode of replication, and is not behind. It may
+    /// lack entries that were committed only recently.
     pub(super) fn is_up_to_date(&self, member: &MemberProgress) -> bool {
         member.sticky_ticks.is_some()
             && member.silent < self.replica.election_timeout()
@@ -366,6 +375,8 @@ impl Leader<'_> {
         ))
     }
 
+    /// Returns the stage of a replacement: `Birth` while the new replica does not respond, `Filling` while it catches
+    /// up, and `Voters` once it can be promoted or the configuration is joint.
     fn step_of(&self, exchange: PendingReplacement) -> ReplaceStep {
         let mut progress = self.replica.progress();
         let found = progress.find(|member| member.number == exchange.new.number);
@@ -395,7 +406,7 @@ impl Leader<'_> {
             };
             self.step_of(exchange) == ReplaceStep::Birth
                 && configuration.intent_of(new.number) != Some(Purpose::Demoted)
-                // Shut down only one voter at a time.
+                // Shut down only one voter at a time, so invite only for the newest replacement.
                 && !is_overtaken(configuration, new.number)
         };
         let missing = configuration.learners.iter().filter(is_missing);
@@ -408,8 +419,9 @@ impl Leader<'_> {
     /// sent only if the other voters form a quorum.
     fn invite<S: Environment>(&self, context: &mut ShardContext<S>, new: Member) {
         let node = new.node;
-        // Check the quorum again, because another voter may have failed since the first check. Count only voters that
-        // have the configuration entry, because the old replica may have helped to commit that entry.
+        // Check the quorum again, because another voter may have failed since `check_replaceable`. Count only voters
+        // that have the entry of the current configuration. The old replica may have helped to commit that entry, and
+        // its copy is about to be lost.
         let (others, needed) = self.voters_without(node, self.replica.configuration_index());
         if others < needed && self.has_voter_at(node) {
             return;

@@ -1,22 +1,21 @@
-//! Makes sure that a replica only accepts messages from peers that mean the same group by its group id.
+//! Keeps a replica from accepting messages of a different Raft group that has the same group id.
 //!
-//! Group 0, which has the cluster's metadata, assigns the ids. In a *forced recovery*, an operator lets a group
+//! Group 0, which stores the cluster's metadata, assigns the ids. In a *forced recovery*, an operator lets a group
 //! continue without its quorum, which may lose entries. If group 0 loses entries that way, it may assign an id a second
 //! time.
 //!
-//! Each group therefore also has a *stamp*, which distinguishes groups with the same id. Peers exchange the stamps of
-//! their common groups, and a replica ignores a peer until their stamps match:
+//! Each group therefore also has a *stamp*, which distinguishes groups with the same id. A replica ignores a peer until
+//! their stamps match. Stamps are exchanged on two main occasions:
 //!
-//! ```text
-//!   a connection is established   both sides send the stamps of all common groups
-//!   a replica starts              it sends its stamp, and asks the peers for theirs; those that have the group respond
-//! ```
+//! * When a connection is established, both sides send the stamps of their common groups.
+//! * When a replica starts, it sends its stamp and asks the peers for theirs. The peers that have the group respond.
 //!
-//! A group that was itself recovered also sends its *history*, the list of its forced recoveries. Its replicas accept
-//! messages only from the same history; see `forced_recovery`.
+//! A group is *recovered* if it has itself had a forced recovery. Such a group also sends its *history*, the list of
+//! its forced recoveries. Its replicas accept messages only from replicas with the same history; see `forced_recovery`.
 //!
-//! Stamps require a minimum cluster version (the code calls that version the *rules*). Groups that were created under
-//! an older version have the stamp 0. They trust a peer until it reports a mismatch, unless they were recovered.
+//! Stamps require the cluster version `Rules::HEALING` (the code calls the cluster version the *rules*). A group that
+//! was created under older rules has the stamp 0. Unless it was recovered, such a group trusts a peer until the peer
+//! reports a mismatch.
 
 use crate::limits::STAMPS_PER_FRAME_MAX;
 use crate::shard::parts::{Environment, Notice, Outbox, PeerId};
@@ -31,9 +30,10 @@ use margay_wire::peer::{
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-/// The stamp and history of a replica's group, and which other nodes have reported the same.
+/// The stamp and history of a replica's group, and what other nodes have reported as theirs.
 #[derive(Debug)]
 pub(crate) struct PeerStamps {
+    /// The stamp of this replica's group.
     own: Stamp,
     /// The number that identifies this replica's history. It is 0 if no forced recovery is recorded.
     history: u32,
@@ -71,9 +71,9 @@ impl PeerStamps {
         self.own
     }
 
-    /// Returns whether messages from `node` are meant for this group. The node must have reported a matching stamp and
+    /// Returns whether this replica may accept messages from `node`. The node must have reported a matching stamp and
     /// history. As an exception, a group with the stamp 0 that was never recovered trusts each node that has not
-    /// reported a mismatch.
+    /// reported a mismatch. A replica that is set aside trusts no node.
     pub(crate) fn is_same(&self, node: NodeId) -> bool {
         if mutant::is(Mutant::StampsIgnored) {
             return true;
@@ -86,21 +86,20 @@ impl PeerStamps {
             }
     }
 
-    /// Returns whether `node` has to report its stamp before its messages can be accepted, and has not done so yet.
+    /// Returns whether `node` is neither trusted nor known to have a mismatch.
     fn is_unreported(&self, node: NodeId) -> bool {
         !self.is_same(node) && self.others.iter().all(|(other, _)| *other != node)
     }
 
-    /// Called when the group has been recovered from this replica, which begins a new history. Forgets all reports,
-    /// because the other nodes still belong to the old history.
+    /// Called when a forced recovery continues the group from this replica's log, which begins a new history. Forgets
+    /// all reports, because the other nodes still belong to the old history.
     pub(crate) fn on_recovered(&mut self, history: u32) {
         self.history = history;
         self.same.clear();
         self.others.clear();
     }
 
-    /// Records the stamp and history that `node` has reported. Returns whether they differ from this replica's, and
-    /// this mismatch was not known before.
+    /// Records the stamp and history that `node` has reported. Returns whether this is a newly found mismatch.
     fn on_reported(&mut self, node: NodeId, stamp: Stamp, history: u32) -> bool {
         let known = self
             .others
@@ -123,7 +122,8 @@ impl PeerStamps {
         self.others.retain(|(known, _)| *known != node);
     }
 
-    /// Returns the nodes that have a different group with this id, each with that group's stamp.
+    /// Returns the nodes that have a different group with this id, each with that group's stamp. Nodes that differ only
+    /// in their history are left out.
     pub(crate) fn others(&self) -> impl Iterator<Item = &(NodeId, Stamp)> {
         self.others.iter().filter(|(_, stamp)| *stamp != self.own)
     }
@@ -145,19 +145,20 @@ impl Group {
         self.stamps.is_aside
     }
 
-    /// Returns whether `node`, whose message was not accepted, must be asked for its stamp. That is the case if it has
-    /// not reported a stamp yet.
+    /// Called when a message from `node` was not accepted. Returns whether the node must be asked for its stamp, which
+    /// is so in two cases:
     ///
-    /// A replica of a recovered group also asks a node that has reported a mismatch, if the message is addressed to
-    /// this replica's number. The node may have got a new replica since that report.
+    /// * The node has not reported a stamp yet.
+    /// * This group was recovered, and the message is addressed to this replica's number. The node has reported a
+    ///   mismatch, but may have got a new replica since then.
     pub(crate) fn must_ask_stamp(&self, envelope: &Envelope, node: NodeId) -> bool {
         let stamps = &self.stamps;
         let is_for_this = envelope.to == self.replica.number() && stamps.history != 0;
         stamps.is_unreported(node) || is_for_this && !stamps.is_same(node)
     }
 
-    /// Asserts that the replica reports its own stamp and history, and that no node is listed as both matching and
-    /// different.
+    /// Asserts that `stamps` has the replica's real stamp and history, and that no node is listed as both matching and
+    /// mismatching.
     pub(crate) fn check_stamps(&self) {
         let (group, stamps) = (self.id(), &self.stamps);
         assert!(
@@ -188,8 +189,8 @@ pub(crate) fn send_stamps_to<S: Environment>(
 ) {
     let is_known = context.rules() >= Rules::HEALING;
     let shared = groups.iter().filter(|(id, group)| {
-        // A group with the stamp 0 is compared only once the rules support stamps, because the peer may then have a
-        // stamped group with the same id.
+        // A group with the stamp 0 is compared only if the rules support stamps. From then on, the peer may have a
+        // group with the same id and a real stamp.
         let is_compared =
             *id != GroupId::SYSTEM && (is_known || group.stamps.stamp() != Stamp::new(0));
         // A recovered group is announced even to nodes without a member, because any node may still have a replica from
@@ -240,8 +241,10 @@ pub(crate) fn ask_for_stamps<S: Environment>(
     }
 }
 
-/// Sends the stamp of `group` to one peer, and asks for the peer's stamp. `ask_for_stamps` is not always enough: a new
-/// replica knows only the group's first members, and its leader may not be among them.
+/// Sends the stamp of `group` to one peer, and asks for the peer's stamp.
+///
+/// A new replica may need this to reach its leader. It knows only the group's initial members, so `ask_for_stamps`
+/// misses a leader that joined later.
 pub(crate) fn ask_for_stamp<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -252,6 +255,8 @@ pub(crate) fn ask_for_stamp<S: Environment>(
     send_stamps(groups, context, damaged, peer, &[group], true);
 }
 
+/// Sends `peer` the stamps of the groups `ids`, with the history for each recovered group. If `asks` is set, the peer
+/// is asked to respond with its own stamps. Sends nothing if the peer's binary is too old for stamps.
 fn send_stamps<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -270,8 +275,8 @@ fn send_stamps<S: Environment>(
                 let _ = write_history(&mut frames, &history_message(group, asks));
             }
             Some(group) => stamps.push((*id, group.stamps.stamp())),
-            // The group has no running replica here. A damaged replica still sends its stamp. A leader that could
-            // replace it then responds with its history.
+            // The group has no running replica here. If it has a damaged replica, send that replica's stamp (the second
+            // part of its `origin`). The leader of a recovered group then responds with its history.
             None => {
                 let origin = damaged
                     .iter()
@@ -308,9 +313,12 @@ pub(crate) fn on_peer_stamps<S: Environment>(
     send_stamps(groups, context, damaged, peer, &answered, false);
 }
 
-/// Handles the stamp and history that a peer has sent for a recovered group. Returns the message so that the caller can
-/// compare the histories. Returns `None` if the message is malformed, came on the wrong connection, or is about a
-/// different group with the same id.
+/// Handles the stamp and history that a peer has sent for a recovered group. Returns the decoded message, so that the
+/// caller can compare the histories. Returns `None` in these cases:
+///
+/// * The message is malformed.
+/// * It came on a different connection than the one that carries this group's messages.
+/// * It is about a different group with the same id.
 pub(crate) fn on_peer_history<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

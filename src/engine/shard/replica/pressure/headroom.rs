@@ -1,15 +1,12 @@
-//! Checks whether the disk has enough free space for the next checkpoints of large states.
+//! Checks whether the disk has enough free space for the next checkpoints (snapshots) of a shard's groups.
 //!
 //! Only a checkpoint lets the log free old entries, and the checkpoint is written while those entries are still on
-//! disk. So a log can no longer shrink once its free space is smaller than the states of its groups. This file
-//! periodically compares the two sizes:
+//! disk. So the log can no longer shrink once the free space is smaller than the checkpoints. This file periodically
+//! computes the ratio of the free space to the size of the next checkpoints:
 //!
-//! ```text
-//!   free space / size of the states
-//!   below 1.5     checkpoints are taken early, while they still fit
-//!   below 1.25    `health` reports a warning
-//!   below 1       if `log.reserve_checkpoints` is set, the log refuses ordinary commands
-//! ```
+//! * Below 1.5, checkpoints are taken early, while they still fit.
+//! * Below 1.25, the node's health report shows a warning, and no checkpoints are taken to defragment memory.
+//! * Below 1, the log refuses ordinary commands, if the setting `log.reserve_checkpoints` is on.
 
 use crate::codes::Code;
 use crate::limits::HEADROOM_POLL_TICKS;
@@ -24,6 +21,7 @@ use margay_wire::admin::HealthReason;
 /// The space that the next checkpoints of a shard need, and the space that its disk has.
 #[derive(Debug, Default)]
 pub(crate) struct Headroom {
+    /// The estimated total size of the next checkpoints of all groups.
     needed_bytes: u64,
 
     /// The bytes by which the log could grow, according to the last measurement of the disk.
@@ -33,8 +31,8 @@ pub(crate) struct Headroom {
 }
 
 impl Headroom {
-    /// Estimates the size of the next checkpoints again, if the log has grown by half a segment or
-    /// `HEADROOM_POLL_TICKS` have passed. Called periodically.
+    /// Updates the estimated size of the next checkpoints. Called periodically, but acts only if the log has grown by
+    /// half a segment, or `HEADROOM_POLL_TICKS` have passed since the last update.
     pub(crate) fn update<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -49,8 +47,8 @@ impl Headroom {
         self.last_update = (tick, log.written_bytes());
         self.needed_bytes = groups.values().map(|it| it.next_checkpoint_bytes()).sum();
         log.reserve_for_checkpoints(disk::reserve_bytes(self.needed_bytes, grown_bytes));
-        // Checkpoints of up to one segment fit into the reserve that every log has, so they need no measurement of the
-        // disk.
+        // Every log keeps a segment in reserve, so checkpoints of up to one segment always have space. For those, skip
+        // measuring the disk, and report unlimited space.
         if self.needed_bytes > log.segment_bytes() || log.checkpoint_reserve_bytes() > 0 {
             ask_for_free_bytes(context);
         } else {
@@ -63,9 +61,10 @@ impl Headroom {
         self.free_bytes = Some(bytes);
     }
 
-    /// Returns the space that is available for checkpoints, if it is less than `percent` percent of what they need.
-    /// Returns `None` otherwise. Also returns `None` if the checkpoints fit into one segment, the log is already full,
-    /// or the disk has not been measured.
+    /// Returns the space that is available for checkpoints, if it is below `percent` percent of `needed_bytes`.
+    ///
+    /// Always returns `None` if the checkpoints fit into one segment, the log is already full, or the disk has not been
+    /// measured.
     fn space_if_below<D: Disk>(&self, log: &Log<D>, percent: u64) -> Option<u64> {
         let space_bytes =
             disk::usable_bytes(self.free_bytes? + log.spare_bytes(), log.segment_bytes());
@@ -96,13 +95,15 @@ impl Headroom {
                 && !group.is_writing_checkpoint()
                 && group.can_take_checkpoint(u64::MAX)
         };
+        // Ask the log which groups could free an old segment with a checkpoint at their applied index. `Index::ZERO`
+        // excludes a group.
         log.entry_holders(|id| {
             let group = groups.get(&id).filter(|it| is_worth(it));
             group.map_or(Index::ZERO, |it| it.machine.host.applied_index())
         })
     }
 
-    /// Returns a warning for `health` if the states have nearly outgrown the disk.
+    /// Returns a warning for the health report if the next checkpoints may soon not fit on the disk.
     pub(crate) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
         let space_bytes = self.space_if_below(&context.log, 125)?;
         let text = format!(

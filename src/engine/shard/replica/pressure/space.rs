@@ -1,16 +1,14 @@
-//! Lets shards report to their peers whether they accept commands, so that groups can work around full logs and full
-//! memory.
+//! Lets shards report to their peers whether they accept commands, so that Raft groups can work around members whose
+//! log or memory is full. A shard *has space* if neither is full.
 //!
-//! ```text
-//!   the leader's log is full        a member with space takes over, if a quorum has space
-//!   no quorum has space             commands are refused at once, because they could not be committed
-//! ```
+//! * If a leader has no space but a quorum of other members has, one of those members takes over.
+//! * If no quorum has space, the leader refuses commands at once, because they could not be committed.
 //!
-//! A log fills up in stages. At its *soft mark* it refuses ordinary commands, and at its *hard mark* it also refuses
-//! entries from leaders.
+//! A log fills up in stages. At its *soft mark* it refuses ordinary commands. At its *hard mark* it also refuses the
+//! entries that leaders send.
 //!
-//! Nodes exchange these reports only from cluster version (*rules*) 2 on. Before that, a leader considers only its own
-//! shard.
+//! Nodes exchange these reports only if the cluster's version (`rules` in the code) is at least 2. Before that, a
+//! leader considers only its own shard.
 
 use crate::codes::Code;
 use crate::limits::{FULL_MEMORY_HAND_OVER_NS, RECENTLY_FULL_NS};
@@ -56,8 +54,10 @@ impl SpaceStatus {
         self.has_log_space && self.has_memory
     }
 
-    /// Checks whether the log or memory has become full, or has space again. Notifies the peers of a change, and logs a
-    /// change of the log's state. While either is full, the leaders on this shard hand over to nodes with space.
+    /// Checks whether the log or memory has become full, or has space again. Notifies the peers of a change. A change
+    /// in the log's space also gets a line in the node's text log.
+    ///
+    /// While the log or memory is full, the leaders on this shard try to hand over to nodes with space.
     pub(crate) fn check<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -81,8 +81,8 @@ impl SpaceStatus {
                 },
             });
         }
-        // Wait before handing over for lack of memory. Replicas have the same state, so the other members' memory may
-        // be about to fill up too.
+        // Wait before handing over for lack of memory. All replicas of a group hold the same state, so the other
+        // members' memory may be about to fill up too.
         let is_lasting = self
             .changed_ns
             .is_none_or(|it| context.now_ns - it >= FULL_MEMORY_HAND_OVER_NS);
@@ -97,15 +97,16 @@ impl SpaceStatus {
         }
     }
 
-    /// Returns whether the log or memory is full, or was full recently. A single sample would mislead, because a log on
-    /// a full disk briefly has space whenever it reuses a segment.
+    /// Returns whether the log or memory is full, or was full recently. The current status alone would mislead, because
+    /// a log on a full disk briefly has space whenever it reuses a segment.
     pub(crate) fn was_lately_full<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let is_recent = |at_ns: u64| context.now_ns - at_ns < RECENTLY_FULL_NS;
         let is_full = !self.takes_commands() || !takes_commands(&context.log);
         is_full || self.changed_ns.is_some_and(is_recent)
     }
 
-    /// Reports whether this shard accepts commands to the peer `to`, or to all peers if `to` is `None`.
+    /// Sends a report of whether this shard accepts commands. The report goes to the peer `to`, or to all peers if `to`
+    /// is `None`.
     pub(crate) fn send<S: Environment>(&self, context: &mut ShardContext<S>, to: Option<PeerId>) {
         if context.versions.rules() > Rules::FIRST {
             context
@@ -151,7 +152,7 @@ impl Group {
     }
 }
 
-/// Records a peer's report of whether it accepts commands.
+/// Records a peer's report of whether it accepts commands. `room` decodes the report.
 pub(crate) fn on_peer_space<S: Environment>(
     context: &mut ShardContext<S>,
     peer: PeerId,
@@ -163,10 +164,10 @@ pub(crate) fn on_peer_space<S: Environment>(
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Makes space in the log for entries from a leader. Returns whether the entries may be accepted, which also
-    /// requires that the log's format allows them.
+    /// Makes space in the log for entries from a leader. Returns whether the entries may be accepted. That also
+    /// requires the data directory's format to support them.
     ///
-    /// From the hard mark on, the rest of the log is reserved for writes that free space. Entries of group 0 (the
+    /// Beyond the hard mark, the log's remaining space is reserved for writes that free space. Entries of group 0 (the
     /// metadata group) may use that reserve, because they can delete keyspaces.
     pub(crate) fn make_space_for_append(
         &mut self,
@@ -185,8 +186,8 @@ impl<S: Environment> ShardContext<S> {
 }
 
 impl Leader<'_> {
-    /// Returns whether this shard and a quorum of the group have space for a command. Full members do not matter while
-    /// the others are a quorum.
+    /// Returns whether this shard and a quorum of the group have space for a command. Members without space do not
+    /// matter as long as the others form a quorum.
     #[inline(always)]
     pub(crate) fn has_space_for_commands<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if !takes_commands(&context.log)
@@ -195,7 +196,8 @@ impl Leader<'_> {
         {
             return false;
         }
-        // If no peer is full, skip the quorum check. It would only test reachability, which is not this function's job.
+        // Check the quorum only if some peer is full. Otherwise the check would refuse commands merely because members
+        // are disconnected.
         !context.peers.is_any_full()
             || self.replica.is_true_of_quorum(|number| {
                 number == self.replica.number() || self.may_have_space(context, number)
@@ -218,9 +220,11 @@ impl Leader<'_> {
     }
 }
 
-/// Returns a warning for `health` if the log is full. The text names the groups that still need the oldest segment, and
-/// the member that lags most in each. Damaged groups are named first, because the log may hold segments for their
-/// repair.
+/// Returns a warning for the health report if the log is full.
+///
+/// The text names the groups that keep the log from freeing its oldest segment. Damaged groups come first, because the
+/// log may keep segments for their repair. For the other groups, the text also names the member that lags most, if
+/// known.
 pub(crate) fn little_space_reason<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

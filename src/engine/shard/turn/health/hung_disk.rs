@@ -1,8 +1,9 @@
 //! Detects a disk that has stopped completing writes, and informs the shard's leaders and the operator.
 //!
 //! A replica notices a hung disk only when it writes. An idle leader would therefore keep its leadership, and its next
-//! command would get stuck. So the shard periodically checks whether its log makes progress. It reports a stall to all
-//! its leaders, which can then hand over, and to `margay health`, so that the operator sees the cause.
+//! command would get stuck. To prevent this, the shard periodically checks the progress of the log that all its
+//! replicas share. It reports a stall to its leaders, which can then hand over leadership. `margay health` shows the
+//! stall too.
 
 use crate::codes::Code;
 use crate::limits::TICK_NS;
@@ -13,11 +14,11 @@ use crate::storage::Sequence;
 use margay_types::Ticks;
 use margay_wire::admin::HealthReason;
 
-/// `margay health` reports a disk that has completed no write for this long. That is sooner than a member counts as cut
-/// off from its leader, so the operator sees the real cause first.
+/// `margay health` reports a disk that has completed no write for this long. A hung disk can also make a member look
+/// disconnected from its leader. This time is short enough that the disk, the real cause, is reported first.
 const HUNG_NS: u64 = 1_500_000_000;
 
-/// A write that took at least this long is reported in the node's text log when it completes.
+/// A stall of at least this length is reported in the node's text log when it ends.
 const SLOW_NS: u64 = 500_000_000;
 
 /// Tracks the progress of the log's writes.
@@ -27,13 +28,13 @@ pub(super) struct DiskWatch {
     durable: Sequence,
     /// The tick at which the disk was last seen to be idle or to have completed a write.
     tick: u64,
-    /// The time for which the disk had completed no write, as of the last check.
+    /// The length of the current stall as of the last check, or 0 if there was no stall.
     silent_ns: u64,
 }
 
 impl DiskWatch {
-    /// Records the progress of the log, and returns for how many ticks the disk has completed none of the writes in
-    /// flight.
+    /// Records the progress of the log, and returns the length of the current stall. A *stall* is a period in which
+    /// writes are in flight, but none completes.
     pub(crate) fn record_progress(
         &mut self,
         durable: Sequence,

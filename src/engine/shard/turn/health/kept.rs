@@ -1,11 +1,11 @@
-//! Builds two reports for operators: one on the kept entries of a replica, and one on the logs of a node.
+//! Builds two reports for operators: one on the kept entries of a replica, and one on the logs of a node's shards.
 //!
-//! A *kept entry* (also called a *live* entry) is a log entry that a state machine retains as part of its state. The
-//! machine is given these entries again after a restart, so a binary must still support the machine version that wrote
-//! them.
+//! A *kept entry* is a log entry that a state machine retains as part of its state. Names in the code also call it
+//! *live*. After a restart, the machine is rebuilt from its kept entries. The binary must therefore still support the
+//! machine versions that wrote those entries.
 //!
-//! The report on the logs therefore names the oldest version of each machine that is still needed. It also lists the
-//! logs that were recently full.
+//! The report on the logs names the oldest such version of each machine. It also lists the shards whose logs were
+//! recently full.
 
 use crate::limits::KEPT_IDS_MAX;
 use crate::shard::parts::Environment;
@@ -63,7 +63,7 @@ pub(super) fn logs_part<S: Environment>(
     part
 }
 
-/// Merges the reports on the logs of the shards into one report for the node.
+/// Merges the shards' results of `logs_part` into one report for the node.
 pub(super) fn merge_logs<S: Environment>(
     context: &ShardContext<S>,
     parts: Vec<LogsReport>,
@@ -81,6 +81,7 @@ pub(super) fn merge_logs<S: Environment>(
     all
 }
 
+/// Converts the summary of the kept entries of one command type into the type that reports use.
 pub(crate) fn live_commands(live: LiveOperation) -> LiveCommands {
     let mut commands = LiveCommands::default();
     commands.operation = live.operation.number();
@@ -89,7 +90,8 @@ pub(crate) fn live_commands(live: LiveOperation) -> LiveCommands {
     commands
 }
 
-/// Records that a group needs a version of `machine`, unless the report already has an older version for it.
+/// Records that a group needs a version of `machine`. `needed` is that version and the group's id. The report keeps
+/// only the oldest version of each machine.
 fn note_version(report: &mut LogsReport, machine: &str, needed: (u32, GroupId)) {
     let versions = &mut report.oldest_versions;
     match versions.iter_mut().find(|(name, ..)| name == machine) {

@@ -1,9 +1,11 @@
 //! Detects members that are connected, but lack entries that were committed a while ago.
 //!
-//! Such a member is catching up after an absence, or is too slow to keep up. Its groups tolerate fewer failures than
-//! they seem to. So once a second, each leader on this shard compares the match indexes of its followers with an
-//! earlier commit index. `margay health` reports how many entries each node lacks, and how long it will take to catch
-//! up.
+//! Such a member is catching up after an absence, or is too slow to keep up. Until it has caught up, its group
+//! tolerates fewer failures than the number of members suggests.
+//!
+//! Once a second, each leader on this shard samples its commit index. A follower is *behind* if its match index is
+//! below an earlier sample. `margay health` reports how many entries each node lacks, and how long the node needs to
+//! catch up.
 
 use crate::codes::Code;
 use crate::shard::parts::Environment;
@@ -69,13 +71,16 @@ impl Laggards {
     }
 }
 
-/// A member that has been silent for this many ticks counts as down rather than behind. That is reported as a different
-/// problem, and the leader does not know which entries the member has.
+/// A member that has been silent for this many ticks counts as down rather than behind, because the leader no longer
+/// knows which entries the member has.
 const SILENT_TICKS: u32 = 200;
 
 impl Health {
-    /// Measures the lag of the members of the groups that this shard leads, at most once in `CHECK_INTERVAL_NS`. Also
-    /// logs lagging members and disk problems when they first appear.
+    /// Runs the following at most once in `CHECK_INTERVAL_NS`:
+    ///
+    /// * Measures the lag of the followers in the groups that this shard leads.
+    /// * Writes new lasting problems to the node's text log. A *lasting problem* is a member that is behind, a hung
+    ///   disk, or a shortage of disk space.
     pub(super) fn check_lasting_problems<S: Environment>(
         &mut self,
         groups: &mut Groups,

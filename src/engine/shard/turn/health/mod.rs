@@ -1,21 +1,21 @@
-//! Collects the information that operators see about a shard: `margay status`, the problems that `margay health` lists,
-//! the metrics, and the lines in the node's text log.
+//! Collects what operators see about a shard: its status, its problems, its metrics, and warnings in the node's text
+//! log.
 //!
-//! A problem is called a *reason* (`HealthReason`). Its text names the affected group, range of entries or member. Some
-//! problems only show over time, so periodic checks watch for them and warn before anything stops. The other
-//! information is computed on request.
+//! The code calls a problem a *reason* (`HealthReason`), and `margay health` lists these. Some problems only show over
+//! time, so periodic checks watch for them. The other information is computed on request.
 //!
-//! ```text
-//!   periodic     hung_disk, write_delays   the disk hangs or is slow
-//!                space_forecast            the log will run out of space
-//!                laggards                  members are behind
-//!   on request   scatter_gather            asks all shards of the node, and merges their parts of:
-//!                  status                    the state of the shard and its replicas
-//!                  usage                     memory and disk use
-//!                  quorums                   peer links and joint configurations
-//!                  kept                      log entries that machines retain, and the versions that these need
-//!                samples                   the numbers behind the node's metrics
-//! ```
+//! | module | runs | subject |
+//! | --- | --- | --- |
+//! | `hung_disk` | periodically | a disk that completes no writes |
+//! | `write_delays` | periodically | writes that the disk or its budget delays |
+//! | `space_forecast` | periodically | a log that will run out of space |
+//! | `laggards` | periodically | members that are behind |
+//! | `status` | on request | the state of the shard and its replicas |
+//! | `usage` | on request | memory and disk use |
+//! | `quorums` | on request | connections to other nodes, and joint configurations |
+//! | `kept` | on request | log entries that state machines retain as part of their state |
+//! | `samples` | on request | the numbers behind the node's metrics |
+//! | `scatter_gather` | on request | asks all shards of the node, and merges their answers |
 
 mod hung_disk;
 pub(crate) mod kept;
@@ -63,8 +63,9 @@ pub(crate) struct Health {
     laggards: Laggards,
     links: LinkWatch,
     gathers: ScatterGathers,
+    /// Whether a query for the free disk space is running for a usage report.
     is_disk_query_pending: bool,
-    /// The free space that the last completed disk query returned.
+    /// The result of the last completed query for the free disk space that was made for a usage report.
     disk_free_bytes: Option<u64>,
 }
 
@@ -197,11 +198,11 @@ impl<S: Environment> Shard<S> {
 
     /// Returns the groups that have or had a replica on this shard. Each group is paired with:
     ///
-    /// * `None` if the replica is here, intact or damaged.
-    /// * The replica number from the record of its removal, if the replica was removed.
+    /// * `None` if its replica is here, whether intact or damaged.
+    /// * `Some` if its replica was removed. The value is the greatest replica number that the group had issued by then.
     ///
-    /// Removed replicas are included so that they are not reported as lost before the cluster's metadata shows the
-    /// removal.
+    /// The cluster's metadata may still place a removed replica on this node. Listing the replica here keeps it from
+    /// being reported as lost.
     fn known_groups(&self) -> Vec<(GroupId, Option<ReplicaNumber>)> {
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let intact = self.groups.keys();

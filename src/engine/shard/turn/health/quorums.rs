@@ -1,8 +1,9 @@
 //! Reports which peers a shard hears from, and which of its groups are in a joint configuration.
 //!
-//! Operator subcommands need both facts to predict whether the groups would keep their quorums if a node failed or was
-//! stopped. A *peer* is a shard of another node. The connection to a peer, called a *link*, carries periodic
-//! heartbeats.
+//! The `margay` command needs both facts to predict whether the groups would keep their quorums if a node failed or was
+//! stopped.
+//!
+//! A *peer* is a shard of another node. The connection to a peer, called a *link*, carries periodic heartbeats.
 
 use crate::limits::TICK_NS;
 use crate::shard::parts::{Environment, PeerId};
@@ -12,15 +13,15 @@ use margay_types::{NodeId, Rules, ShardId};
 use margay_wire::admin::{JointVoters, QuorumsReport};
 use std::collections::BTreeMap;
 
-/// A link counts as dead when it has carried no heartbeat for this many ticks. `quorums_part` allows more time if the
+/// A link counts as silent when it has carried no heartbeat for this many ticks. `quorums_part` allows more time if the
 /// election timeout is longer than the default.
 const SILENT_TICKS: u64 = 200;
 
 /// Tracks when each peer was last heard.
 #[derive(Debug, Default)]
 pub(super) struct LinkWatch {
-    /// The tick at which each peer was last heard. For a peer that was never heard, the silence counts from the first
-    /// check.
+    /// The tick at which each peer was last heard. A peer that was never heard has the tick of the first `refresh` that
+    /// saw it.
     heard_ticks: BTreeMap<PeerId, u64>,
 }
 
@@ -55,7 +56,8 @@ impl LinkWatch {
     pub(super) fn refresh<S: Environment>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();
         let heard = |peer: PeerId| match context.peers.link_heard_tick(peer) {
-            // The first cluster version has no link heartbeats, so any open link counts as heard.
+            // Under `Rules::FIRST`, the cluster's oldest protocol version, links carry no heartbeats. Any open link
+            // then counts as heard.
             Some(_) if context.rules() == Rules::FIRST => tick,
             Some(heard_tick) => heard_tick,
             None => self.heard_ticks.get(&peer).copied().unwrap_or(tick),
@@ -65,7 +67,8 @@ impl LinkWatch {
     }
 }
 
-/// Returns this shard's part of the report: its silent and live links, and the voters of its joint configurations.
+/// Returns this shard's part of the report: the nodes that it hears, the nodes that are silent, and the old and new
+/// voters of each group that is in a joint configuration.
 pub(super) fn quorums_part<S: Environment>(
     watch: &mut LinkWatch,
     groups: &Groups,

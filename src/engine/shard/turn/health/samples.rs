@@ -22,14 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct ShardSample {
     /// Whether the node belongs to a cluster yet.
     pub formation: Formation,
-    /// The state of this node in the cluster's table of nodes, or `None` while the cluster has no such table.
+    /// This node's state in the cluster's table of nodes, or `None` while the cluster has no such table.
     pub state: Option<NodeState>,
     pub is_stopping: bool,
     pub is_disk_hung: bool,
     /// Whether damaged or deleted log segments are being rewritten.
     pub is_rewriting: bool,
-    /// The number of replicas that were found on disk at startup, and whose state machines are still being loaded or
-    /// replaying the log.
+    /// The number of replicas that were found on disk at startup and are still starting. Such a replica is loading its
+    /// state machine or replaying its log.
     pub starting_replicas: usize,
     /// The other nodes, each with its address and whether it is responsive. Only shard 0 fills this in.
     pub peers: BTreeMap<NodeId, (String, bool)>,
@@ -47,9 +47,9 @@ pub struct ShardSample {
     pub memory: Option<MemoryUse>,
     /// The earliest expiry time of the node's certificates, in seconds since 1970. Only shard 0 fills this in.
     pub expiry_seconds: Option<u64>,
-    /// Whether authenticated clients must wait, because the node does not know their roles yet.
+    /// Whether the node uses TLS, but does not know yet which roles are granted to its clients.
     pub lacks_grants: bool,
-    /// The nodes that have fallen silent, each with the length of its silence. Only shard 0 fills this in.
+    /// The nodes that have stopped sending heartbeats, each with the length of its silence. Only shard 0 fills this in.
     pub silent_ms: BTreeMap<NodeId, u64>,
     /// The address by which the cluster knows this node.
     pub address: Option<String>,
@@ -57,7 +57,8 @@ pub struct ShardSample {
     pub driver: IoReport,
 }
 
-/// Totals over the replicas of a shard, or of a whole node.
+/// Totals over the replicas of a shard, or of a whole node. "Here" in the comments of the fields means that shard or
+/// node.
 #[derive(Clone, Debug, Default)]
 #[doc(hidden)]
 pub struct Inventory {
@@ -68,6 +69,7 @@ pub struct Inventory {
     pub stopped: u64,
     /// The number of client sessions in the groups that are led here.
     pub sessions: u64,
+    /// The number of requests that wait for an entry to be applied, in the groups that are led here.
     pub waiting_commands: u64,
     /// The total number of entries that are committed but not applied yet.
     pub apply_lag: u64,
@@ -78,8 +80,8 @@ pub struct Inventory {
     pub keyspaces: BTreeMap<String, KeyspaceInventory>,
     /// The time of the last backup of each keyspace in the cluster. Only shard 0 fills this in.
     pub backups: Vec<LastBackup>,
-    /// The groups that have or had a replica here. The value is `None` for a present replica. For a removed replica, it
-    /// is the replica number in the record of the removal.
+    /// The groups that have or had a replica here. A present replica is paired with `None`. A removed replica is paired
+    /// with the greatest replica number that its group had issued at the removal.
     pub known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }
 
@@ -91,7 +93,7 @@ pub struct KeyspaceInventory {
     pub sessions: u64,
     /// The total size of the replicas' states, or `None` if no state machine reports its size.
     pub state_bytes: Option<u64>,
-    /// The largest fraction of a state machine's limit that any of the replicas uses.
+    /// How full the fullest replica is, as a fraction of its state machine's limit.
     pub ratio: Option<f64>,
     /// The gauges that the state machines report, for the groups that are led here.
     pub gauges: Gauges,
@@ -129,6 +131,7 @@ impl Inventory {
         self.backups.extend(other.backups);
     }
 
+    /// Adds the replica of `group` to the totals. The metadata group counts towards no keyspace.
     fn count<S: Environment>(&mut self, group: &Group, context: &ShardContext<S>) {
         let (replica, host) = (&group.replica, &group.machine.host);
         let mut sessions = 0;
@@ -173,6 +176,7 @@ impl Inventory {
 }
 
 impl<S: Environment> Shard<S> {
+    /// Returns a copy of this shard's counters and state.
     #[doc(hidden)]
     pub fn sample(&self) -> ShardSample {
         let context = &self.context;
@@ -212,6 +216,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
+    /// Visits this shard's replicas, and returns their totals.
     #[doc(hidden)]
     pub fn inventory(&mut self) -> Inventory {
         let mut inventory = Inventory {
@@ -228,8 +233,8 @@ impl<S: Environment> Shard<S> {
         inventory
     }
 
-    /// Returns the number of replicas that this node should have, but has lost. `known` is the merged
-    /// `Inventory::known` of the shards in `answered`, and only those shards are checked.
+    /// Returns the number of replicas that this node should have, but has lost. Only the shards in `answered` are
+    /// checked. `known` is the union of their `Inventory::known` lists.
     ///
     /// Must be called on shard 0, which has the cluster's metadata.
     pub fn lost_count(
@@ -247,8 +252,8 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// Returns whether a node is connected and has sent a heartbeat recently. The first cluster version has no such
-/// heartbeats, so there a connection is enough.
+/// Returns whether a node is connected, and was heard recently. Under `Rules::FIRST`, the cluster's oldest protocol
+/// version, connections carry no heartbeats, so being connected is enough.
 fn is_responsive<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
     let election = u64::from(context.timing.options().election_ticks_max.number());
     context.peers.node_heard_tick(node).is_some_and(|tick| {

@@ -1,8 +1,10 @@
 //! Answers the requests of operators and clients that need information from every shard of the node.
 //!
-//! Shards share no state, so shard 0 sends a query to each other shard, called a *sibling*. It then merges their parts
-//! of the answer with its own. This exchange is a *gather*. A sibling may hang or still be recovering, so after a
-//! timeout the gather ends with the parts that have arrived. A sibling with too many unanswered queries is not asked.
+//! Shards share no state, so shard 0 sends a query to its *siblings*, the other shards of the node. Each sibling
+//! returns its *part* of the answer, and shard 0 merges these parts with its own. This exchange is a *gather*.
+//!
+//! A sibling may hang or still be recovering its log, so after a timeout the gather ends with the parts that have
+//! arrived. A sibling with too many unanswered queries is not asked.
 
 use super::kept::{logs_part, merge_logs};
 use super::quorums::{merge_quorums, quorums_part};
@@ -30,11 +32,12 @@ use std::rc::Rc;
 /// A gather in progress: its requesters, its query, and the parts that have arrived.
 #[derive(Debug)]
 pub(super) struct ScatterGather {
+    /// The requesters that wait for the answer. Only a `GatherQuery::Leaders` gather has more than one.
     to: Vec<Requester>,
     pub(super) query: GatherQuery,
     pub(super) parts: BTreeMap<ShardId, GatherPart>,
-    /// The cluster and machine versions that were active when the gather began. Each sibling learns of them before it
-    /// receives the query.
+    /// The versions of the cluster protocol and of the state machines that were active when the gather began. The
+    /// siblings are informed of these versions before they receive the query.
     versions: Rc<Versions>,
     /// The tick at which the gather times out.
     deadline_tick: u64,
@@ -181,6 +184,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
+    /// Ends a gather: merges the parts that have arrived, and sends the response.
     fn end_gather(&mut self, number: u64) {
         let Some(gather) = self.health.gathers.open.remove(&number) else {
             return;
@@ -204,13 +208,14 @@ impl<S: Environment> Shard<S> {
                     .and_then(|map| cluster_map::send_maps(system, &gather.to, map))
             }
             GatherQuery::Behind => {
-                // A silent shard may still have replicas that use older versions, so it counts as one outdated replica.
+                // The answer is the number of replicas that still use old versions. A silent shard may have such
+                // replicas, so it adds one to the count.
                 let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
                 let behind = parts
                     .filter_map(GatherPart::behind)
                     .fold(silent, u32::saturating_add);
-                // The response names the current versions. If they were raised during the gather, the count refers to
-                // the old versions, so at least one replica is reported as outdated.
+                // If the versions were raised during the gather, the shards counted against the previous versions, but
+                // the response names the new ones. A count of zero could then be wrong, so report at least one.
                 let is_outdated = gather.versions != self.context.versions;
                 let behind = behind.max(u32::from(is_outdated));
                 upgrade::answer(&mut self.context, to, behind, Vec::new())
@@ -248,8 +253,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Starts a gather for the pending requests for the cluster map (the locations and leaders of the groups). All
-    /// these requests share one gather, so the shards are asked for their leaders only once.
+    /// Starts one gather for all pending requests for the cluster map, which lists the locations and leaders of the
+    /// groups.
     pub(crate) fn gather_for_maps(&mut self) {
         let due = self.context.deferred.take_maps();
         if !due.is_empty() {

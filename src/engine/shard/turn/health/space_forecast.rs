@@ -1,9 +1,9 @@
 //! Predicts when a log that cannot shrink will fill its disk.
 //!
 //! A stopped state machine, a damaged replica or a disconnected member can keep the log from freeing old entries, while
-//! new entries still arrive. All groups of a shard share the log, so all of them must wait once it is full. This file
-//! measures the growth of the log in such situations. `margay health` reports the remaining time, so that an operator
-//! can intervene first.
+//! new entries still arrive. All groups of a shard share the log, so a full log blocks all of them. This file measures
+//! the growth of the log in such situations. `margay health` reports the remaining time, so that an operator can
+//! intervene before the disk is full.
 
 use crate::codes::Code;
 use crate::shard::parts::Environment;
@@ -23,7 +23,7 @@ pub(super) const CHECK_INTERVAL_NS: u64 = 10_000_000_000;
 /// whole segment files.
 const NO_GROWTH_NS: u64 = 60_000_000_000;
 
-/// A log whose free space lasts longer than this (a week) is not reported.
+/// No problem is reported if the free space lasts longer than this (a week).
 const HORIZON_SECONDS: u64 = 7 * 86_400;
 
 /// A group or node that keeps the log from freeing old entries.
@@ -48,7 +48,9 @@ impl fmt::Display for LogHolder {
 #[derive(Clone, Copy, Debug)]
 struct LogSize {
     at_ns: u64,
+    /// The total size of the log's segment files.
     used_bytes: u64,
+    /// The number of bytes written to the log since the process started.
     written_bytes: u64,
 }
 
@@ -62,12 +64,13 @@ pub(super) struct SpaceForecast {
     baseline: Option<LogSize>,
     /// The size of the log when it was last seen to have grown.
     last_growth: Option<LogSize>,
+    /// The number of bytes by which the log can still grow, as last measured.
     pub(super) free_bytes: Option<u64>,
 }
 
 impl SpaceForecast {
-    /// Records the size of the log. Growth after a period without growth starts a new measurement, because earlier
-    /// growth says nothing about the current rate.
+    /// Records the size of the log. If the log grows again after a pause of more than `NO_GROWTH_NS`, the measurement
+    /// restarts, because growth before the pause says nothing about the current rate.
     fn record_size(&mut self, now: LogSize) {
         let baseline = *self.baseline.get_or_insert(now);
         let last_growth = *self.last_growth.get_or_insert(baseline);
@@ -82,8 +85,11 @@ impl SpaceForecast {
         }
     }
 
-    /// Returns how many seconds the free space lasts at the current rate of growth. Returns `None` if the log is not
-    /// growing, was not measured for long enough, or has space for longer than `HORIZON_SECONDS`.
+    /// Returns how many seconds the free space lasts at the current rate of growth. Returns `None` in these cases:
+    ///
+    /// * The log is not growing.
+    /// * The measurement is younger than `CHECK_INTERVAL_NS`.
+    /// * The result would exceed `HORIZON_SECONDS`.
     fn seconds_left(&self, now: LogSize, free_bytes: u64) -> Option<u64> {
         let baseline = self.baseline?;
         let watched_ns = now.at_ns.saturating_sub(baseline.at_ns);
@@ -115,8 +121,8 @@ impl SpaceForecast {
         {
             return;
         }
-        // A machine that is waiting to receive its state does not count as stopped. It holds back no entries, and the
-        // log grows only by the size of that state.
+        // `needs_attention` excludes a state machine that is only waiting to receive its state. Such a machine does not
+        // keep the log from freeing entries.
         let stopped = groups
             .iter()
             .filter_map(|(id, group)| group.machine.state.needs_attention().then_some(id));

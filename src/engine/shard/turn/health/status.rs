@@ -1,7 +1,7 @@
 //! Builds the status of a shard and of its node, which `margay status` and `margay health` show.
 //!
 //! A node may have thousands of replicas, so they are reported in pages, ordered by group id. Each shard returns its
-//! own page, and shard 0 merges these into a page for the node in such a way that no replica is skipped.
+//! own page. Shard 0 merges the shards' pages into one page for the node.
 
 use crate::limits::{GROUPS_PER_STATUS_MAX, TICK_NS};
 use crate::shard::control::SystemGroup;
@@ -38,8 +38,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Merges the statuses of the shards into the status of the node. `silent` has a problem for each shard that did
-    /// not answer.
+    /// Merges the statuses of the shards into the status of the node. `silent` has one health problem for each shard
+    /// that did not answer.
     pub(super) fn merge_status(
         &mut self,
         request: &StatusRequest,
@@ -53,8 +53,8 @@ impl<S: Environment> Shard<S> {
             &known.collect(),
             &answered,
         );
-        // The next page starts at the lowest group that any shard has left out of its own page. If it started later,
-        // that group would be skipped.
+        // `more_from` is the first group id of the next page. Take the lowest id that did not fit into its shard's
+        // page. With a higher id, that group would appear on no page.
         let mut more_from = parts.iter().filter_map(|part| part.more_from).min();
         let (mut shards, mut groups, mut health) = (Vec::new(), Vec::new(), silent);
         for part in parts {
@@ -119,6 +119,7 @@ impl<S: Environment> Shard<S> {
     }
 }
 
+/// Returns the status of this shard's replica of `group`.
 fn group_status<S: Environment>(context: &ShardContext<S>, group: &Group) -> GroupStatus {
     let replica = &group.replica;
     let configuration = replica.configuration();

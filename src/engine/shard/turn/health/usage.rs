@@ -1,7 +1,10 @@
 //! Reports how much memory and disk space a node uses, and how close its groups are to their size limits.
 //!
-//! Shard 0 first queries the free disk space in the background. It then gathers the usage of all shards, and merges it
-//! into one report.
+//! Shard 0 first queries the free disk space in the background. It then sends a `GatherQuery` to all shards of the
+//! node, and merges their answers into one report.
+//!
+//! *Free space* here is the number of bytes that the log can still write before leaders refuse ordinary commands. That
+//! point is called the *soft mark*.
 
 use super::Health;
 use crate::shard::parts::links::gather_query::GatherQuery;
@@ -12,11 +15,13 @@ use margay_types::GroupId;
 use margay_wire::admin::{GroupUsage, UsageReport};
 
 impl Health {
-    /// Starts a background query for the free disk space, and returns `None`. The caller gathers the usage of the
-    /// shards after `on_disk_space`.
+    /// Begins a usage report for the requester `to`.
     ///
-    /// If an earlier disk query is still pending, the disk may hang, so no second one is started. Instead, this returns
-    /// a `GatherQuery` with the last known free space, which the caller sends to the shards at once.
+    /// Normally starts a background query for the free disk space, and returns `None`. The report then continues in
+    /// `on_disk_space`.
+    ///
+    /// If an earlier disk query is still pending, the disk may be hung, so no second query is started. The result is
+    /// then a `GatherQuery` with the last known free space, which the caller sends to the shards at once.
     pub(crate) fn query_disk_space<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -40,7 +45,8 @@ impl Health {
     }
 }
 
-/// Returns this shard's part of the usage report.
+/// Returns this shard's part of the usage report. It omits the metadata group, and groups whose state machines are not
+/// running or are being rebuilt.
 pub(super) fn usage_part<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -65,6 +71,7 @@ pub(super) fn usage_part<S: Environment>(
     part
 }
 
+/// Merges the shards' parts into one report. The memory figures cover the whole process, so they are not summed.
 pub(super) fn merge_usage(
     parts: impl Iterator<Item = UsageReport>,
     disk_free_bytes: Option<u64>,

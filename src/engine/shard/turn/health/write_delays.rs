@@ -1,7 +1,8 @@
-//! Warns when log writes are delayed on a node that has a disk budget (the settings `disk.iops` and `disk.bandwidth`).
+//! Warns when log writes are delayed on a node that has a disk budget. The *budget* is the limit that the settings
+//! `disk.iops` and `disk.bandwidth` put on the node's writes.
 //!
-//! The warning says whether the budget or the device causes the delays, because the remedies are opposite: the budget
-//! is too low in one case, and may be too high in the other.
+//! The warning names the cause, because the remedies are opposite. If the budget delays the writes, it may be too low.
+//! If the device delays them, the budget may be too high.
 
 use crate::limits::{WRITE_DELAYS_REPEAT_NS, WRITE_DELAYS_WINDOW_NS};
 use crate::shard::parts::meters::Meters;
@@ -11,6 +12,7 @@ const BUDGET_CAUSE: &str =
 const DEVICE_CAUSE: &str =
     "the device, within its budget: disk.iops or disk.bandwidth may be too high";
 
+/// Decides when to warn of delayed writes.
 #[derive(Debug, Default)]
 pub(super) struct WriteDelays {
     /// The start of the current measurement window.
@@ -20,8 +22,9 @@ pub(super) struct WriteDelays {
 }
 
 impl WriteDelays {
-    /// Returns a warning for the node's text log if a measurement window has ended, and one cause delayed writes for at
-    /// least a fifth of it. The same cause is not repeated within `WRITE_DELAYS_REPEAT_NS`.
+    /// Ends the measurement window if it is due. Returns a warning for the node's text log if the budget or the device
+    /// delayed writes for at least a fifth of the window. Two successive warnings with the same cause are at least
+    /// `WRITE_DELAYS_REPEAT_NS` apart.
     pub(super) fn check(&mut self, meters: &mut Meters, now_ns: u64) -> Option<String> {
         let window_ns = now_ns - self.since_ns;
         if window_ns < WRITE_DELAYS_WINDOW_NS {

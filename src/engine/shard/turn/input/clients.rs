@@ -1,11 +1,13 @@
 //! Handles the connections and request frames of clients and operators.
 //!
-//! A frame is decoded, and forwarded if its group is on another shard of the node. Otherwise the sender's role is
-//! checked, and the request is passed to its group or to the handler of operator requests. An invalid frame is refused
-//! immediately.
+//! A frame is decoded, and forwarded if it belongs to another shard of the node. Otherwise the sender's role is
+//! checked, and the request is passed to its group or to the handler of operator requests.
 //!
-//! A client *attaches* a session to its connection once. Later requests identify the session, and thereby its group, by
-//! the number of that attachment.
+//! A client *attaches* a session to its connection, and receives an attachment number. Later requests carry that
+//! number, which identifies the session and its group.
+//!
+//! Throughout this file, `to` identifies the requester, to which the response goes. If the handler of a request returns
+//! a `Refusal`, `dispatch_client_frame` sends it to the requester.
 
 use crate::shard::parts::links::principal::{Origin, Principal};
 use crate::shard::parts::requests::attachments::Attachment;
@@ -102,9 +104,10 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// Looks up the group that a client's request names. Refuses a group that is being restored from a backup.
+    /// Looks up the group that a client's request names. Refuses two kinds of groups:
     ///
-    /// Also refuses group 0, which holds the cluster's metadata and is used through dedicated operator requests.
+    /// * Group 0, which holds the cluster's metadata. It is accessed through dedicated requests.
+    /// * A group that is being restored from a backup. Its state machine is *closed* until the restore ends.
     fn client_group(
         &mut self,
         group: GroupId,
@@ -178,7 +181,7 @@ impl<S: Environment> Shard<S> {
                     self.on_query(to, it.query, QueryOption::After(it.after))
                 }
                 ClientRequest::Identify(identify) => self.on_identify(to, identify),
-                // The enum is non-exhaustive. Clippy reports a request that lacks its own arm.
+                // The enum is non-exhaustive, so this arm is required. Clippy warns if it matches a known request.
                 _ => Err(Refusal::BadRequest),
             },
             DecodedRequest::Operator(request) => {
@@ -222,6 +225,8 @@ impl<S: Environment> Shard<S> {
             .try_sessionless_command(context, to, command.payload)
     }
 
+    /// Handles a request to receive a session's events on this connection. `route` says whether the events come from
+    /// the leader or from a *reader*, a replica to which the session is attached for queries and events.
     fn on_listen(
         &mut self,
         to: Requester,
@@ -233,23 +238,27 @@ impl<S: Environment> Shard<S> {
         group.on_listen(context, to, route, attachment.session, &listen)
     }
 
+    /// Handles a receipt, in which a client reports to the leader which events its session has received or lost.
     fn on_receipt(&mut self, to: Requester, receipt: Receipt) -> Result<(), Refusal> {
         let attachment = self.find_attachment(to, receipt.listen.attachment)?;
         let (group, context) = self.group_for_request(attachment.group)?;
         group.on_receipt(context, to, attachment.session, &receipt)
     }
 
+    /// Handles a request to refresh a session through a log entry.
     fn on_renew(&mut self, to: Requester, renew: Renew) -> Result<(), Refusal> {
         let attachment = self.find_attachment(to, renew.attachment)?;
         let (group, context) = self.group_for_request(attachment.group)?;
         group.on_renew(context, to, attachment.session, renew)
     }
 
+    /// Handles a request to attach a session to this replica, for queries and events.
     fn on_reader_attach(&mut self, to: Requester, attach: Attach) -> Result<(), Refusal> {
         let (group, context) = self.client_group(attach.group)?;
         group.on_reader_attach(context, to, &attach)
     }
 
+    /// Handles a request that asks a replica for its `Identity`, and checks that the group has reached a log index.
     fn on_identify(&mut self, to: Requester, identify: Identify) -> Result<(), Refusal> {
         let (group, context) = self.client_group(identify.group)?;
         group.on_identify(context, to, identify.index)
@@ -307,6 +316,8 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
+    /// Handles a keep-alive for several sessions. The response lists the attachments whose keep-alives were not
+    /// accepted.
     fn on_keep_alive(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
         let mut detached: Vec<Detached> = Vec::new();
         for item in keep_alive(body) {

@@ -14,8 +14,8 @@ use margay_wire::peer::StepWord;
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The nominal size of a message about a membership change (`StepWord`). Each such message uses this much of the limit
-/// on forwarded bytes.
+/// The size that flow control assumes for a *step message* (`StepWord`), a message about one step of a membership
+/// change.
 pub(super) const STEP_MESSAGE_BYTES: usize = 256;
 
 /// A shard's state for forwarding to and from its siblings.
@@ -28,7 +28,7 @@ pub(crate) struct Siblings {
     pub(super) forwarded_to: BTreeMap<ConnectionId, BTreeSet<ShardId>>,
     /// For each sibling, the bytes that were forwarded to it and that it has not acknowledged.
     pub(super) unacked_bytes: SiblingWindow,
-    /// For each sibling, the bytes from it that this shard has handled but not acknowledged yet.
+    /// For each sibling, the bytes that this shard has received from it and handled, but not acknowledged yet.
     pub(super) consumed: BTreeMap<ShardId, ConsumedBytes>,
     /// The number of requests that siblings have forwarded to this shard.
     pub(super) forwarded_requests: u64,
@@ -57,8 +57,8 @@ impl Siblings {
         self.ready.len()
     }
 
-    /// Sends a message about a membership change to a sibling. The message counts against the same limit as forwarded
-    /// requests. It is dropped if that limit is reached, or if the sibling is not ready.
+    /// Sends a step message to a sibling. The message counts against the same limit as forwarded requests. It is
+    /// dropped if that limit is reached, or if the sibling is not ready.
     pub(crate) fn forward_step_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -73,8 +73,11 @@ impl Siblings {
         }
     }
 
-    /// Acknowledges the bytes that this shard has handled, so that its siblings may send more. Requests are
-    /// acknowledged at once, and responses in larger amounts. Called at the end of each iteration of the event loop.
+    /// Acknowledges the bytes that this shard has handled, so that its siblings may send more. Called at the end of
+    /// each iteration of the event loop.
+    ///
+    /// The bytes of forwarded requests are acknowledged at once. Siblings also send back the responses to forwarded
+    /// requests, and those bytes are acknowledged in batches.
     pub(crate) fn acknowledge<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let consumed = &mut self.consumed;
         for (shard, consumed) in consumed.extract_if(.., |_, consumed| consumed.is_report_due()) {

@@ -1,8 +1,10 @@
-//! Dispatches the requests of operators, and the requests of clients about the cluster, to the components that handle
-//! them.
+//! Dispatches the requests of operators to the components that handle them. Clients' requests about the cluster, such
+//! as the request for its map, take the same path.
 //!
 //! Many of these requests use group 0 (`SystemGroup`), the Raft group that stores the cluster's metadata. Its replica
 //! is on shard 0.
+//!
+//! Throughout this file, `to` identifies the requester, to which the response goes.
 
 use crate::shard::control::nodes::{self, JoinOutcome};
 use crate::shard::control::recovery::lost_groups;
@@ -210,16 +212,17 @@ impl<S: Environment> Shard<S> {
             Operation::GroupsCountOn(request) => {
                 return lost_groups::skip_group_numbers(system, to, request);
             }
-            // The enum is non-exhaustive. Clippy reports a request that lacks its own arm.
+            // The enum is non-exhaustive, so this arm is required. Clippy warns if it matches a known request.
             _ => Err(Refusal::BadRequest),
         }?;
         self.context.send_client(to.connection, &frame);
         Ok(())
     }
 
-    /// Handles a request for the cluster map, which tells clients where the groups are. Shard 0 normally answers it. If
-    /// shard 0 does not respond, another shard gets here, and queues the request to be answered from its copy of the
-    /// map.
+    /// Handles a request for the cluster map, which tells clients where the groups are.
+    ///
+    /// Shard 0 normally answers these requests. Another shard handles one only if shard 0 does not respond. That shard
+    /// queues the request, and later answers it from its own copy of the map.
     fn route_map(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
         if self.context.facts.shard == ShardId::FIRST {
             return cluster_map::confirm(&mut self.system(), to, fields);
@@ -249,14 +252,16 @@ impl<S: Environment> Shard<S> {
             .join(system, &mut self.manifest, &mut self.founding, welcome)
         {
             JoinOutcome::Answered(answer) => return Ok(answer),
-            // Record at once which entries of group 0 predate the join, because peers may contact the node before the
-            // operator repeats the request.
+            // Entries of group 0 up to `since` predate the join, and must create no replicas here. Record this now:
+            // peers may contact the node before the operator repeats the request.
             JoinOutcome::Begun(since) => self.membership.begin_after(since),
             JoinOutcome::Waiting => {}
         }
         Err(NOT_READY)
     }
 
+    /// Handles one step of a forced recovery for this node's replica of a group. Returns `NOT_READY`, so that the
+    /// operator retries, while the replica is being created or removed.
     fn on_recovery_step(&mut self, request: RecoveryStep) -> Result<RecoveryAnswer, Refusal> {
         let id = request.group;
         let greater = self
@@ -280,14 +285,14 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Restarts a group that has lost all its replicas, with a new empty replica on this node. Runs on shard 0, which
-    /// passes the creation on if the group belongs to another shard.
+    /// Restarts a group that has lost all its replicas, with a new empty replica on this node. Runs on shard 0. If the
+    /// group belongs to another shard, that shard is asked to create the replica.
     fn restart_lost_group(&mut self, request: RecoveryRestart) -> Result<RecoveryAnswer, Refusal> {
         let owner = self.context.owning_shard(request.1);
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         let planned = lost_groups::plan_restart(system, &mut self.recovery_ballot, request);
-        // The same forced recovery may just have replaced this node's replica of group 0. The new replica knows no
-        // groups until it has caught up, so the operator must retry.
+        // The forced recovery may just have replaced this node's replica of group 0 too. Until the new replica has
+        // caught up, `UnknownGroup` may be wrong, so ask the operator to retry instead.
         let is_early = |it: &Refusal| *it == Refusal::UnknownGroup && !system.is_current();
         match planned.map_err(|it| if is_early(&it) { NOT_READY } else { it })? {
             Err(answer) => return Ok(answer),
@@ -312,8 +317,10 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Handles an operator's request to show or raise the cluster's versions. Unless a raise is refused, asks each
-    /// shard how many of its replicas still use older versions.
+    /// Handles an operator's request to show or raise the versions of the cluster protocol and the state machines.
+    ///
+    /// If some nodes lack support for the requested versions, the response names those nodes. Otherwise each shard is
+    /// first asked how many of its replicas still use older versions.
     fn on_upgrade(&mut self, to: Requester, request: &UpgradeRequest) -> Result<(), Refusal> {
         let lacking = match &request.raise {
             Some(raise) => upgrade::raise(&mut self.system(), raise)?,
@@ -338,8 +345,8 @@ fn respond<R: Request>(
     Ok(frame)
 }
 
-/// Returns the group's effect chain (a running hash of the results of its applied entries), now and at some earlier
-/// indexes.
+/// Returns the current value of the group's effect chain, and its values at some earlier indexes. The *effect chain* is
+/// a running hash of the results of the applied entries.
 fn chain_of(group: &Group) -> Result<Chain, Refusal> {
     let host = &group.machine.host;
     let chain = divergence::applied_chain(host).ok_or(Refusal::StoppedMachine)?;
@@ -352,8 +359,8 @@ fn chain_of(group: &Group) -> Result<Chain, Refusal> {
 
 /// Returns the state of the node's services (its etcd proxy and gateway).
 ///
-/// A requester that is a cluster member may pass its cluster's id as `announced`. If this node belongs to no cluster
-/// yet, that contact is recorded.
+/// `announced` is the id of the requester's cluster, if the requester says that it is a member of one. If this node
+/// belongs to no cluster yet, it records that a member of that cluster has contacted it.
 fn service_state<S: Environment>(
     context: &ShardContext<S>,
     announced: Option<ClusterId>,

@@ -1,13 +1,13 @@
 //! Handles the connections to *peers* (shards of other nodes), and dispatches the frames that arrive from them.
 //!
 //! The runtime owns the sockets. It asks the shard whether to admit a peer, and reports when a connection opens or
-//! closes. Admission matters because a data directory can be copied, so that two processes claim to be the same node. A
-//! *boot id* identifies one run of a process, and tells the two apart.
+//! closes. Admission matters because a data directory can be copied. Two processes, called *twins*, then claim to be
+//! the same node. They differ in their *boot id* (`ProcessLife`), which identifies one run of a process.
 //!
-//! The *table of nodes* lists the members of the cluster. Even on a refused connection, a node sends its table, in a
-//! frame called an *introduction*. The other node can thus learn that it is no longer a member. It may have been
-//! removed, or given up as lost in a *forced recovery*, with which an operator lets a cluster continue without its
-//! quorum.
+//! The *table of nodes* lists the members of the cluster. A node can be dropped from it by a removal or by a *forced
+//! recovery*, in which an operator gives up lost nodes so that the cluster continues without its quorum. A dropped node
+//! must learn of this although its connections are refused. So the table is sent even on a refused connection, in a
+//! frame called an *introduction*.
 
 use crate::shard::control::twins::Caller;
 use crate::shard::control::{SystemGroup, audit, nodes};
@@ -31,12 +31,13 @@ use margay_wire::peer::{Envelope, NodeWord, PeerFrame, StreamWord};
 use smallvec::SmallVec;
 
 impl<S: Environment> Shard<S> {
-    /// Decides whether the process with `boot_id` may connect as `peer`. `counts` has the numbers of address changes
-    /// and forced recoveries that the process reports in its hello (first message).
+    /// Decides whether the process with `boot_id` may connect as `peer`. `counts` comes from the process's handshake.
+    /// It says how often the node's address has changed, and how many forced recoveries of the cluster's metadata group
+    /// the node knows of.
     ///
     /// # Errors
-    /// Returns the code with which to refuse the hello if the process runs, or may run, on a copy of the node's data
-    /// directory.
+    /// Fails if the process runs, or may run, on a copy of the node's data directory. The error is the code with which
+    /// to refuse the handshake.
     pub fn admit_peer(
         &mut self,
         peer: PeerId,
@@ -69,7 +70,8 @@ impl<S: Environment> Shard<S> {
     /// Records which process answered when the runtime probed the address of a node. `incarnation` identifies the
     /// process's data directory.
     ///
-    /// An address is probed if two processes claim to be its node, or if a forced recovery gave the node up as lost.
+    /// The runtime probes a node's address if two processes claim to be that node, or if a forced recovery gave the
+    /// node up as lost.
     pub fn on_probed(&mut self, incarnation: Incarnation, boot_id: ProcessLife) {
         if let Some(row) = self.context.nodes.given_up_row(incarnation) {
             self.twins
@@ -80,14 +82,14 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Called when a connection to a peer is established. Of this shard's groups, only those that belong to that shard
-    /// of the other node are notified.
+    /// Called when a connection to a peer is established. Notifies the groups that use this connection: those whose
+    /// replica on the peer's node would be on the peer's shard.
     pub fn on_peer_up(&mut self, peer: PeerId, boot_id: ProcessLife) {
         let (groups, context) = (&mut self.groups, &mut self.context);
         quiescence::wake_groups_with(groups, context, peer);
         context.peers.on_up(peer, context.alarms.tick());
-        // Different groups can have had the same id, and their *stamps* tell them apart. So the peer needs a group's
-        // stamp before any other message about the group.
+        // A *stamp* distinguishes groups that have had the same id. Send the stamps first, because the peer needs a
+        // group's stamp before any other message about the group.
         stamps::send_stamps_to(groups, context, self.repairs.damaged(), peer);
         self.space.send(context, Some(peer));
         self.nodes.send_replacements(context, peer);
@@ -98,9 +100,9 @@ impl<S: Environment> Shard<S> {
                 group.queue_reminders(&mut context.peers, peer.node, boot_id);
             }
         }
-        // A *reminder* tells the peer which of its earlier terms and acknowledgements a replica remembers, so that the
-        // peer can detect that its disk was rolled back. Send the reminders first: any other message could teach the
-        // peer a term that it has forgotten, and so hide the rollback.
+        // Send the queued reminders before the groups send Raft messages. A *reminder* lists the terms and
+        // acknowledgements that a replica has seen from the peer. With it, the peer can detect that its own disk was
+        // rolled back. A Raft message could teach the peer a term that it has forgotten, and so hide the rollback.
         context.flush_peers();
         for (id, group) in groups.iter_mut() {
             if context.peers.peer_of(peer.node, id) == peer {
@@ -118,8 +120,8 @@ impl<S: Environment> Shard<S> {
             .note_lost(peer.node, self.context.alarms.tick());
     }
 
-    /// Returns whether an append with a damaged record has arrived since the last call. The append was dropped, and the
-    /// caller should close its connection.
+    /// Returns whether an `AppendEntries` message with a damaged record has arrived since the last call. The message
+    /// was dropped, and the caller should close the connection on which it arrived.
     pub fn take_damaged_append(&mut self) -> bool {
         self.context.peers.take_damaged_append()
     }
@@ -166,16 +168,21 @@ impl<S: Environment> Shard<S> {
                 }
             }
             PeerFrame::Chains(body) => divergence::on_chains(groups, context, peer, body),
+            // Whether the peer has free space for commands.
             PeerFrame::Room(body) => space::on_peer_space(context, peer, body),
+            // The heartbeat of the peer, with the idle groups that stop or resume their own heartbeats.
             PeerFrame::Rest(body) => quiescence::on_shard_heartbeat(groups, context, peer, body),
             PeerFrame::Invitation(body) => self.on_invitation(peer, body),
             PeerFrame::Stamps(body) => {
                 stamps::on_peer_stamps(groups, context, repairs.damaged(), peer, body)
             }
             PeerFrame::History(body) => self.on_peer_history(peer, body),
+            // One message in the transfer of a checkpoint.
             PeerFrame::Stream(message) => on_peer_stream(groups, context, peer, &message),
+            // Requests to replace the damaged replicas of the peer.
             PeerFrame::Pleas(body) => repair::on_replacement_requests(groups, context, peer, body),
             PeerFrame::Nodes(body) => self.on_node_message(peer, body),
+            // The nodes whose data directories were replaced.
             PeerFrame::Places(body) => {
                 let system = &mut SystemGroup::of(groups, context);
                 self.nodes
@@ -193,11 +200,12 @@ impl<S: Environment> Shard<S> {
             PeerFrame::Audit(body) => {
                 audit::on_peer_records(&mut SystemGroup::of(groups, context), body)
             }
-            // The enum is non-exhaustive. Clippy reports a frame that lacks its own arm.
+            // The enum is non-exhaustive, so this arm is required. Clippy warns if it matches a known frame.
             _ => {}
         }
     }
 
+    /// Handles a peer's report of a group's history of forced recoveries, and compares that history with the local one.
     fn on_peer_history(&mut self, peer: PeerId, body: &[u8]) {
         let (groups, context, repairs) = (&mut self.groups, &mut self.context, &mut self.repairs);
         if let Some(reported) =
@@ -236,8 +244,11 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Handles a peer's message about nodes: its table of nodes, a report that it holds no more replicas, or the state
-    /// machines that its binary offers.
+    /// Handles a peer's message about nodes. The message has one of three contents:
+    ///
+    /// * the peer's table of nodes;
+    /// * a report that the peer's node holds no more replicas;
+    /// * the list of state machines that the peer's binary offers.
     fn on_node_message(&mut self, from: PeerId, body: &[u8]) {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         match NodeWord::decode(body) {
@@ -250,6 +261,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
+    /// Handles a table of nodes that another node has sent.
     fn on_table(&mut self, table: NodeTable) {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         let promised = self.recovery_ballot.ballot();
@@ -257,8 +269,8 @@ impl<S: Environment> Shard<S> {
             .on_table(system, &self.manifest, &self.repairs, promised, table);
     }
 
-    /// Returns the frame to send to a node of this cluster when either side has refused the connection. The frame
-    /// contains this node's table of nodes. The result is empty if there is nothing to send.
+    /// Returns the introduction: a frame with this node's table of nodes. It is sent to a node of this cluster when
+    /// either side has refused the connection. The result is empty if there is no table yet, or if this is not shard 0.
     pub fn introduction(&self) -> Vec<u8> {
         self.nodes.table_frame(&self.context)
     }
@@ -272,11 +284,11 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Handles the introduction of a node that has dialed this node.
+    /// Handles the introduction of a *caller*, a node that has dialed this node.
     ///
     /// A caller is trusted less than a node that this node has dialed, because it may run on a copy of a data
-    /// directory. Its table is refused if `nodes::find_copied_node` concludes that it comes from a forced recovery of
-    /// such a copy. Adopting that table would shut down the real nodes.
+    /// directory. If an operator has run a forced recovery on such a copy, adopting the copy's table would shut down
+    /// the real nodes. `nodes::find_copied_node` detects this case, and the table is then refused.
     pub fn on_introduction_of_caller(&mut self, frame: &AnyFrame<'_>) {
         if let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
             && let Some(node) = nodes::find_copied_node(&self.context, &table)
@@ -286,7 +298,7 @@ impl<S: Environment> Shard<S> {
         self.on_introduction(frame);
     }
 
-    /// Records the newest rules (cluster version) that a peer supports. Called before `on_peer_up`.
+    /// Records the newest cluster protocol version (`Rules`) that a peer supports. Called before `on_peer_up`.
     pub fn on_peer_offer(&mut self, peer: PeerId, newest: Rules) {
         self.context.peers.on_offer(peer.node, newest);
     }

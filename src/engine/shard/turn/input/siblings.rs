@@ -9,11 +9,12 @@
 //!                 ^──────────────────── Answer ──────────┘
 //! ```
 //!
-//! A client can avoid this by connecting to the right shard, which it finds in the *cluster map*.
+//! A client can avoid the detour by connecting to the right shard. It finds that shard in the *cluster map*, which
+//! lists where the groups are.
 //!
-//! A request is forwarded at most once, because its frame shows which shard it belongs to. The frame names either a
-//! group or an *attachment*, which binds a session to the connection. The number of an attachment shows which shard
-//! issued it.
+//! A request is forwarded at most once, because any shard can compute its destination from the frame. A client's frame
+//! names either a group or an *attachment*, which binds a session to the connection. An attachment's number encodes the
+//! shard that has the session.
 
 use super::forwarding::STEP_MESSAGE_BYTES;
 use crate::shard::control::{SystemGroup, nodes, timeouts, upgrade};
@@ -38,7 +39,8 @@ enum OwningShard {
     Here,
     /// Another shard.
     At(ShardId),
-    /// The frame is a keep-alive for sessions that are not all on this shard. Holds the items for each shard.
+    /// The frame is a keep-alive, and some of its sessions are on other shards. The map has the keep-alive's items, one
+    /// for each session, grouped by shard.
     Several(BTreeMap<ShardId, Vec<KeepAliveItem>>),
 }
 
@@ -56,6 +58,7 @@ impl<S: Environment> Shard<S> {
                 self.siblings.consumed.entry(from).or_default().requests += bytes.len();
                 self.on_forwarded_frames(connection, &bytes);
             }
+            // Flow control: the sibling has handled this many of the bytes that this shard sent to it.
             Payload::Consumed(taken) => {
                 self.siblings.unacked_bytes.release(from, taken.requests);
                 context.outbox.on_answers_consumed(from, taken.answers);
@@ -82,6 +85,7 @@ impl<S: Environment> Shard<S> {
             Payload::Policies(policies) => context.policies = policies,
             Payload::LargestStates(largest) => context.memory.on_largest_states(from, largest),
             Payload::DiskRollback => context.rollback.on_rollback_reported_by_sibling(),
+            // A disk rollback may have erased the replicas that the metadata group created up to this index.
             Payload::CreationsDoubted(up_to) => context.rollback.doubt_up_to(up_to),
             Payload::Access(table) => self.access.enforce(context, table),
             Payload::Audit(record) => self.audit.record(context, *record),
@@ -199,8 +203,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns the shard that a frame belongs to. A malformed frame stays on this shard to be refused, unless its kind
-    /// marks it as a request for shard 0.
+    /// Returns the shard that a frame belongs to. A malformed frame is refused on this shard, except that a malformed
+    /// request about the whole cluster goes to shard 0.
     fn owner_of_frame(&self, kind: AnyKind, decoded: &DecodedRequest<'_>) -> OwningShard {
         let shard = match decoded {
             DecodedRequest::Client(ClientRequest::KeepAlive(items)) => {
@@ -223,8 +227,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns the shard that issued an attachment number. Each shard starts counting at its own shard number, in steps
-    /// of the number of shards (see `attachments`).
+    /// Returns the shard that issued an attachment number. A shard only issues numbers that equal its own shard number
+    /// modulo the number of shards.
     fn owner_of_attachment(&self, number: AttachmentNumber) -> Option<ShardId> {
         let shard = number.0 % u32::from(self.context.facts.shard_count);
         let shard = if mutant::is(Mutant::AttachmentHomeWrong) {
@@ -254,8 +258,8 @@ impl<S: Environment> Shard<S> {
 
     /// Keeps the cluster map available while shard 0 hangs (see `map_fallback`). Called periodically.
     ///
-    /// On shard 0, sends the other shards fresh copies of the map. On any other shard, answers the waiting requests
-    /// from that copy if shard 0 has not responded in time.
+    /// Shard 0 sends fresh copies of the map to the other shards. Each other shard checks whether shard 0 has left its
+    /// ping unanswered for too long. If so, the shard handles its held requests itself, using its copy of the map.
     pub(crate) fn maintain_map_fallback(&mut self) {
         // If the map is not available now, the siblings keep their current copies.
         let _ = self

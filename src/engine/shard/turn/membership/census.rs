@@ -1,16 +1,18 @@
-//! Removes the replicas of deleted groups, and quarantines the replicas of groups that the cluster does not know.
+//! Removes the replicas of deleted groups, and *sets aside* (quarantines) the replicas of groups that the cluster does
+//! not know.
 //!
-//! Group 0, the cluster's metadata group, creates and deletes all other groups. A node may have been down during a
-//! deletion, and group 0 may have lost entries. So shard 0 reads the *census*, which lists the existing and the deleted
-//! groups, and every shard compares its replicas with that list. A group is identified by its id and its *stamp*, which
-//! distinguishes groups that were given the same id.
+//! Group 0, the cluster's metadata group, creates and deletes all other groups. A node can miss a deletion while it is
+//! down. Group 0 can also lose the entry that created a group. To detect both cases, shard 0 reads the *census*, group
+//! 0's list of the existing and the deleted groups. Every shard then compares its replicas with the census:
 //!
-//! ```text
-//!   group 0 ─> census ─> each shard looks up the id and stamp of each replica's group:
-//!                          exists    the replica keeps running
-//!                          deleted   a removal record is appended to the log, and the replica is dropped
-//!                          unknown   the replica is set aside: it stays on disk, but is inactive
-//! ```
+//! | the group is | the replica |
+//! | --- | --- |
+//! | existing | keeps running |
+//! | deleted | is dropped, after a removal record is appended to the log |
+//! | unknown | is set aside: it stays on disk, but is inactive |
+//!
+//! A group is identified by its id and its *stamp*, which distinguishes groups that were given the same id. A group's
+//! *origin* is its stamp together with the index of the entry that created the group.
 
 use crate::codes::Code;
 use crate::shard::control::Manifest;
@@ -29,7 +31,8 @@ impl<S: Environment> Shard<S> {
     /// Reads the census from group 0, and distributes it to all shards if it has changed. Called after group 0 has
     /// applied entries, which may have created or deleted groups.
     ///
-    /// After a restart, group 0 replays states that are older than the replicas on this node. These states are ignored.
+    /// Does nothing while group 0 replays its log after a restart, and has not yet reached the last creation on this
+    /// node. A census from that time would lack groups that exist.
     pub(super) fn learn_census(&mut self) {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
@@ -54,7 +57,8 @@ impl<S: Environment> Shard<S> {
         self.adopt_census(census, last_group);
     }
 
-    /// Stores a new census, and compares all replicas of this shard with it.
+    /// Stores a new census, and compares all replicas of this shard with it. The census counts as up to date for all
+    /// group ids up to `last_group`.
     pub(crate) fn adopt_census(&mut self, census: Arc<Census>, last_group: GroupId) {
         self.context.inventory.set_census(census, last_group);
         self.reconcile_all();
@@ -79,8 +83,8 @@ impl<S: Environment> Shard<S> {
                 self.remove_replica(group);
             }
         }
-        // If the creation record of a damaged replica is unreadable, its stamp is unknown. The group id is enough here,
-        // because the id of a deleted group is not reused.
+        // If the creation record of a damaged replica is unreadable, its stamp is unknown. Match it by group id alone.
+        // That is safe because the id of a deleted group is not reused.
         let is_deleted = |group| self.context.inventory.is_deleted(group);
         let nameless = self
             .repairs
@@ -96,8 +100,8 @@ impl<S: Environment> Shard<S> {
         self.membership.report_deleted(&mut self.context);
     }
 
-    /// Compares the replicas that have started since the last call with the census, and sends their stamps to the other
-    /// members. Must run before these replicas send any other message.
+    /// Announces the replicas that have started since the last call. Compares them with the census, and exchanges
+    /// stamps with the other members of their groups. Must run before these replicas send any other message.
     pub(crate) fn announce_started(&mut self) {
         if self.membership.unannounced.is_empty() {
             return;
@@ -115,6 +119,7 @@ impl<S: Environment> Shard<S> {
         );
     }
 
+    /// Compares one running replica with the census, and removes it or sets it aside if necessary.
     fn reconcile_replica(&mut self, id: GroupId) {
         let Some(group) = self.groups.get_mut(&id) else {
             return;
@@ -131,8 +136,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Removes a replica for good. Appends the removal record to the log, and then drops the replica. If the log has no
-    /// space, only sets `has_pending_removals`.
+    /// Removes a replica permanently: appends the removal record to the log, and then calls `drop_replica`. If the log
+    /// has no space, only sets `has_pending_removals`, so that the removal is retried.
     fn remove_replica(&mut self, group: GroupId) {
         if !self
             .context
@@ -157,9 +162,10 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Removes a replica although its group was not deleted. This happens on an operator's request, or to make way for
-    /// the replica that a forced recovery has produced. Returns whether the replica was removed, which needs space in
-    /// the log.
+    /// a replica from a forced recovery (in which an operator lets a group continue without its quorum). Returns
+    /// `false` if the replica was not removed, for example because the log has no space.
     pub(crate) fn discard_replica(&mut self, group: GroupId) -> bool {
+        // A successful removal increments this counter. Restore it afterwards, because no group was deleted.
         let deleted = self.membership.unreported_deletions;
         self.remove_replica(group);
         let is_removed =
@@ -170,6 +176,7 @@ impl<S: Environment> Shard<S> {
         is_removed
     }
 
+    /// Shuts a replica down, and erases the state that the shard's components keep for it in memory.
     fn drop_replica(&mut self, id: GroupId) {
         self.histories.forget(id);
         self.membership.pending.forget_interrupted(id);
@@ -183,8 +190,7 @@ impl<S: Environment> Shard<S> {
 }
 
 impl Membership {
-    /// Returns whether a replica of this group is being created, or has been removed by a record that is not durable
-    /// yet.
+    /// Returns whether the group's replica is being created or removed. A removal lasts until its record is durable.
     pub(crate) fn is_in_flux<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -193,10 +199,10 @@ impl Membership {
         context.inventory.is_removing(group) || self.pending.has(group)
     }
 
-    /// Checks whether group 0 has lost entries that this node has already carried out.
+    /// Checks whether group 0 has lost the entry that last created replicas on this node.
     ///
-    /// The node's manifest file names the last such entry (`created_up_to`), with its stamp. If the census disagrees,
-    /// this node stops creating the replicas that group 0 orders.
+    /// The node's manifest file stores the index of that entry (`created_up_to`) and its stamp. If they do not match
+    /// the census, sets `history_conflict`. The node then creates no replicas of new groups.
     fn check_for_lost_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,19 +1,17 @@
 //! Creates a replica when the leader of its group sends an *invitation*, to add a member or to replace a damaged
 //! replica.
 //!
-//! Each replica of a group has a unique *replica number*. A replica that was created twice would have forgotten its
-//! votes, so a number must not be created again. The log therefore remembers the number of the group's last replica on
-//! this node. If that replica was removed, a record called a *tombstone* holds the number. Only an invitation with a
-//! greater number is accepted, so a repeated or late invitation changes nothing.
+//! Each replica of a group has a unique *replica number*. The same number must never be created twice, because the
+//! second replica would not remember the votes of the first. The log therefore stores the number of the group's last
+//! replica on this node. If that replica was removed, a record called a *tombstone* holds the number. An invitation
+//! must have a greater number, so a repeated or late invitation changes nothing.
 //!
-//! ```text
-//!   invitation ──> greater number? ──> old replica is removed ──> `created` record is durable ──> replica starts
-//!                   no: ignored         └────────── one write to the log has both ──────────┘
-//! ```
+//! For an accepted invitation, one write to the log removes the old replica and adds the `created` record of the new
+//! one. The new replica starts when that write is durable.
 //!
-//! When an operator forces a group to continue without its quorum, this *forced recovery* begins a new *history*.
-//! Numbers from different histories cannot be compared. In that case, the relation between the histories (`Succession`)
-//! decides.
+//! In a *forced recovery*, an operator lets a group continue without its quorum. This begins a new *history* of the
+//! group. Replica numbers from different histories cannot be compared. An invitation from another history is accepted
+//! only if that history supersedes the local one (see `Succession`).
 
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::forced_recovery::Succession;
@@ -39,8 +37,9 @@ impl<S: Environment> Shard<S> {
         if !is_expected_peer || (self.context.is_leaving() && group != GroupId::SYSTEM) {
             return;
         }
-        // The data directory's format must first be raised to the cluster version (`Rules`) that the invitation needs.
-        // A node that has just joined may not know yet that this version is active.
+        // The invitation needs a minimum cluster protocol version (`Rules`), and the data directory's format must
+        // support that version. Derive the version from the invitation, because a node that has just joined may not
+        // know the active version yet.
         let rules = match History::number_of(invitation.recovery_number) {
             0 => Rules::HEALING,
             _ => Rules::MEMBERS,
@@ -73,8 +72,12 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns whether an invited replica may be created now. If not, it may prepare for the next invitation: it
-    /// discards a conflicting replica, or asks the peer for the missing information about the group.
+    /// Returns whether an invited replica may be created now.
+    ///
+    /// In two cases this returns `false`, but prepares for the leader's next invitation:
+    ///
+    /// * If a superseded local replica has the same number, that replica is discarded.
+    /// * If the peer's history of the group is unknown, the peer is asked for it.
     fn admit_invited(&mut self, peer: PeerId, invited: &NewReplica) -> bool {
         let (groups, context, repairs) = (&self.groups, &mut self.context, &self.repairs);
         let histories = &mut self.histories;
@@ -100,8 +103,8 @@ impl<S: Environment> Shard<S> {
         }
         let damaged = self.repairs.find(id);
         let intact = self.groups.get(&id);
-        // The local replica may belong to a different group with the same id, and may hold the only copy of that
-        // group's data.
+        // The *origin* distinguishes groups that have had the same id. If it differs, the local replica belongs to
+        // another group, and may hold the only copy of that group's data.
         let origin = new_replica.description.origin();
         let known = intact.map(|group| group.identity.description().origin());
         let known = known.or_else(|| damaged?.origin);
@@ -111,14 +114,15 @@ impl<S: Environment> Shard<S> {
         if succession == Succession::Descendant {
             return true;
         }
-        // A late invitation must not remove the local voter, because a newer membership change may rely on its vote.
+        // The invited learner must wait for a newer replacement in the group. Keep the local voter until then, because
+        // that replacement may need its vote.
         if let Some(group) = intact
             && is_overtaken(group.replica.configuration(), number)
         {
             return false;
         }
-        // The invited number was issued but is no longer a member, so the replacement was cancelled, and the local
-        // replica must stay.
+        // The group has issued the invited number, but no longer has a member with that number. The replacement was
+        // therefore cancelled, and the local replica must stay.
         if let Some(group) = intact
             && group.recovery_number() == new_replica.created.recovery_number
             && !group.replica.configuration().is_member(number)
@@ -126,13 +130,14 @@ impl<S: Environment> Shard<S> {
         {
             return false;
         }
-        // If a damaged replica has lost its number, any number may replace it. That is safe because only learners are
-        // invited, and the acknowledgements of a learner count towards no quorum.
+        // Find the number that the invitation must exceed. If a damaged replica's number is unknown, use 0, so that any
+        // invitation passes. That is safe because an invited replica starts as a learner, whose acknowledgements count
+        // towards no quorum.
         let known = match (intact, damaged) {
             (Some(group), _) => group.replica.number(),
             (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
-            // This node is one of the group's initial members, but has not created that first replica yet. The
-            // invitation must wait until it has.
+            // This node is one of the group's initial members, but has not created its initial replica yet. Ignore
+            // invitations until it has.
             (None, None)
                 if new_replica.description.created > self.manifest.current().created_up_to
                     && new_replica
@@ -168,8 +173,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Creates an empty replica with which a forced recovery restarts a lost group. Does nothing if this node has or is
-    /// creating a replica of the group.
+    /// Creates an empty replica, for a forced recovery of a group that has lost all its replicas. Does nothing if this
+    /// node has or is creating a replica of the group.
     pub(crate) fn create_empty(&mut self, new_replica: NewReplica) {
         let id = new_replica.group;
         let pending = &self.membership.pending;
@@ -186,6 +191,8 @@ impl<S: Environment> Shard<S> {
     }
 }
 
+/// Returns whether the group is known to exist: it is the metadata group, or the metadata group lists it with this
+/// origin.
 fn is_existing_group<S: Environment>(
     context: &ShardContext<S>,
     group: GroupId,

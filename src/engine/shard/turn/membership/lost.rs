@@ -1,5 +1,5 @@
-//! Finds *lost* replicas: replicas that this node should have according to group 0 (the cluster's metadata group), but
-//! that none of its shards knows.
+//! Finds *lost* replicas. Group 0, the cluster's metadata group, places such a replica on this node, but no shard of
+//! the node has it.
 //!
 //! A replica is lost, for example, when the folder of a log was deleted. It leaves no trace on its shard, so only a
 //! comparison with group 0 can reveal the loss. `margay health` reports the result.
@@ -28,8 +28,9 @@ impl Membership {
         known: &BTreeMap<GroupId, Option<ReplicaNumber>>,
         answered: &BTreeSet<ShardId>,
     ) -> Vec<HealthReason> {
-        // Only groups that group 0 created up to this index are checked. `created_up_to` in the node's manifest would
-        // be too low: it ignores the groups that this node joined after their creation.
+        // Check only the groups whose creation entries this node has already processed. Do not use `created_up_to` from
+        // the node's manifest file for this limit. That index advances only for groups of which this node is an initial
+        // member, so groups that it joined later could be missed.
         let taken_up_to = self.pending.started_up_to;
         let here = self.created_here(system);
         let mut reasons = Vec::new();
@@ -52,8 +53,8 @@ impl Membership {
     /// Returns the groups that have a replica on this node according to group 0, each with the index of the entry that
     /// created the group.
     ///
-    /// The result is cached until group 0 applies another entry, because every page of a status needs it and the list
-    /// of all creations is long.
+    /// The list is expensive to build, and each page of the node's status needs it. It is therefore cached until group
+    /// 0 applies another entry.
     fn created_here<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -84,8 +85,8 @@ fn has_later_voter<S: Environment>(
     voters.any(|(number, node)| node == system.context.node && number > greatest)
 }
 
-/// Returns the groups that have a replica on `node`. Before the cluster version `Rules::MEMBERS`, replicas cannot move,
-/// so the initial members of each group are used.
+/// Returns the groups that have a replica on `node`, each with the index of the entry that created it. If the cluster's
+/// protocol version is below `Rules::MEMBERS`, replicas cannot move, so the initial members of each group are used.
 fn groups_on<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     node: NodeId,

@@ -1,31 +1,30 @@
 //! Adds replicas to a shard and removes them.
 //!
-//! The table shows the usual ways in which a replica starts and ends. *Group 0* is the Raft group that stores the
-//! cluster's metadata.
+//! *Group 0* is the Raft group that stores the cluster's metadata. In a *forced recovery*, an operator lets a group
+//! continue without its quorum. That begins a new *history* of the group.
 //!
-//! ```text
-//!   starts   replica_creation, sibling_creation   group 0 has created the group
-//!            invitations                          the group's leader adds a member
-//!            restart                              the replica was found on disk at startup
-//!   ends     census                               the group was deleted (or is unknown: the replica is quarantined)
-//!            tombstones                           the replica was removed from its group
-//! ```
+//! | module | what it does |
+//! | --- | --- |
+//! | `replica_creation` | creates the initial replicas of a group that group 0 has added |
+//! | `sibling_creation` | does the same on the shards other than shard 0 |
+//! | `invitations` | creates a replica that a leader *invites*, or an empty replica for a forced recovery |
+//! | `pending` | tracks the creations in progress |
+//! | `restart` | starts the replicas that were found on disk |
+//! | `census` | removes replicas of deleted groups, and quarantines replicas of unknown groups |
+//! | `tombstones` | replaces a replica that has left its group by a *tombstone*, a record of the removal |
+//! | `lost` | finds replicas that should be on this node, but are missing |
+//! | `step_routing` | carries group 0's requests for membership changes to the groups' leaders |
 //!
-//! A replica also ends when an invited replica replaces it. An operator who forces the recovery of a group can discard
-//! a replica (`census`) or create an empty replica (`invitations`).
+//! The leaders carry out membership changes in `replica::members`. The membership of *nodes* in the cluster is handled
+//! in `control`.
 //!
-//! `pending` tracks the creations in progress, and `lost` finds replicas that are missing. `step_routing` carries the
-//! membership orders of group 0 to the leaders, which carry them out in `replica::members`. The membership of *nodes*
-//! in the cluster is handled in `control`.
-//!
-//! Functions that add or remove a replica are methods of `Shard`, because every component of the shard must be updated.
+//! Functions that add or remove a replica are methods of `Shard`, because they update many components of the shard.
 //!
 //! Invariants:
 //!
 //! * No replica is created twice, because it would have forgotten its votes and acknowledgements.
 //! * A replica sends no message before its creation is durable.
-//! * A running replica, a damaged replica and a *tombstone* (the record of a removed replica) of the same group exclude
-//!   each other.
+//! * For each group, a shard has at most one of these: a running replica, a damaged replica, or a tombstone.
 
 mod census;
 mod invitations;
@@ -65,14 +64,14 @@ pub(crate) struct Membership {
     has_pending_removals: bool,
     /// The number of replicas that were deleted since this was last reported in the node's text log.
     unreported_deletions: usize,
-    /// Set if an entry of group 0 that this node has carried out was replaced by a different entry. The node then
-    /// creates no new groups. The text describes the conflict.
+    /// Describes the conflict if group 0 has lost an entry that created replicas on this node. While this is set, the
+    /// node creates no replicas of new groups.
     history_conflict: Option<String>,
 }
 
 impl Membership {
-    /// Creates the state at startup. Earlier runs of the process have carried out the creations of group 0 up to the
-    /// index `created_up_to`.
+    /// Creates the state at startup. Earlier runs of the process have created the replicas that group 0's entries up to
+    /// `created_up_to` ask for.
     pub(crate) fn new(created_up_to: Index) -> Self {
         Self {
             pending: PendingReplicas::starting_after(created_up_to),
@@ -163,11 +162,12 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns whether replicas may be created from the entries of group 0, and starts a correction if one is needed.
+    /// Checks that this node's record of its creations refers to the current history of group 0. Returns `true` if it
+    /// does, so that replicas may be created from group 0's entries.
     ///
-    /// The node's manifest file stores the index of the last entry of group 0 that was carried out. A forced recovery
-    /// of group 0 can replace entries up to that index, and so begin a new *history*. The stored index must then be
-    /// moved back, and this returns `false` until that is done.
+    /// The node's manifest file stores the index of the last entry of group 0 that created replicas here. A forced
+    /// recovery of group 0 can replace entries up to that index. This function then starts to move the stored index
+    /// back, and returns `false` until that is done.
     fn follow_system_history(&mut self) -> bool {
         let system = SystemGroup::of(&mut self.groups, &mut self.context);
         let is_creating = !self.membership.pending.is_idle();
@@ -210,8 +210,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns problems for `margay health`: the disagreements with group 0 or with other nodes about a group's
-    /// identity or history.
+    /// Returns problems for `margay health`. Each is a disagreement with group 0 or with another node, either about a
+    /// group's history or about which group an id denotes.
     pub(crate) fn history_problems(&self) -> impl Iterator<Item = Notice> {
         let history_conflict = self.membership.history_conflict.clone();
         let others = self.groups.iter().flat_map(|(id, group)| {

@@ -1,19 +1,21 @@
 //! Tracks the replicas that are being created, through the steps of their creation.
 //!
-//! A replica must never be created twice, because it would have forgotten its votes. New groups are ordered by entries
+//! A replica must never be created twice, because it would have forgotten its votes. New groups are created by entries
 //! of group 0, the cluster's metadata group, and those entries are replayed after a restart. So a new replica may start
 //! only after two durable writes:
 //!
-//! 1. Its `created` record is written to the shard's log.
-//! 2. Shard 0 writes the index of group 0's entry to the node's *manifest* file. The manifest then *covers* the
-//!    creation, and a restart does not repeat it.
+//! 1. *Logging*: the replica's `created` record is written to the shard's log.
+//! 2. *Recording*: shard 0 writes the index of group 0's entry to the node's *manifest* file. The manifest then
+//!    *covers* the creation, and a restart does not repeat it.
+//!
+//! On shard 0, a replica moves through three fields of `PendingReplicas`:
 //!
 //! ```text
 //!   logging ── record is durable ──> logged ── manifest write begins ──> recording ── write is durable ──> starts
 //! ```
 //!
-//! On a *sibling* (a shard other than shard 0), a replica stays in `logged` until shard 0 reports the manifest as
-//! durable.
+//! On a *sibling* (a shard other than shard 0), a replica skips `recording`. It stays in `logged` until shard 0 reports
+//! that the manifest is durable.
 //!
 //! A replica that joins an existing group is *invited* by that group's leader, and needs only the first write.
 
@@ -28,8 +30,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// The replicas that are being created on a shard, by the step that they have reached.
 #[derive(Debug, Default)]
 pub(super) struct PendingReplicas {
-    /// Replicas whose `created` records were found at startup, but which the manifest does not cover. The previous
-    /// process ended between the two writes. They continue when group 0 lists their creations again.
+    /// Replicas whose creation a restart interrupted between the two writes: the `created` record was found at startup,
+    /// but the manifest does not cover it. Such a creation resumes when group 0 replays its entry.
     interrupted: BTreeMap<GroupId, NewReplica>,
     /// Replicas whose `created` records are not durable yet, each with the batch (log write) that has the record.
     logging: BTreeMap<GroupId, (Sequence, NewReplica)>,
@@ -41,7 +43,7 @@ pub(super) struct PendingReplicas {
     pub(super) started_up_to: Index,
     /// Whether a creation is waiting for space in the log. The manifest must not advance past that creation.
     pub(super) is_stalled: bool,
-    /// On a sibling: the groups that are ready for the manifest write, and have not been reported to shard 0 yet.
+    /// On a sibling: the groups that `take_unreported` will return, to be reported to shard 0 as logged.
     unreported: Vec<GroupId>,
     /// On a sibling: the creations that were received from shard 0, and could not be written to the log yet.
     pub(super) waiting: VecDeque<NewReplica>,
@@ -70,15 +72,15 @@ impl PendingReplicas {
         self.started_up_to = self.started_up_to.max(created_up_to);
     }
 
-    /// Makes the next scan for creations begin after `index`. Called when a forced recovery of group 0 has replaced the
-    /// entries after that index.
+    /// Makes the node process group 0's entries after `index` again. Called when those entries were replaced, because
+    /// an operator forced group 0 to continue without its quorum.
     pub(super) fn go_back_to(&mut self, index: Index) {
         self.started_up_to = index;
         self.is_stalled = false;
     }
 
-    /// Returns whether no creation is in `logging`, `logged` or `recording`, and `SiblingCreations::is_settled` holds.
-    /// Invited replicas are not considered.
+    /// Returns whether no creation is in `logging`, `logged` or `recording`, and shard 0 waits neither for a sibling's
+    /// record nor for a manifest write that covers one. Invited replicas are not considered.
     pub(super) fn is_idle(&self) -> bool {
         let is_here = self.logging.is_empty() && self.recording.is_empty();
         is_here && self.siblings.is_settled() && self.logged.is_empty()
@@ -94,8 +96,8 @@ impl PendingReplicas {
             || self.siblings.has(group)
     }
 
-    /// Returns whether an earlier run of the process began to create this group's replica, and group 0 has not listed
-    /// that creation again yet.
+    /// Returns whether a restart interrupted the creation of this group's replica, and the creation has not resumed
+    /// yet.
     pub(super) fn is_interrupted(&self, group: GroupId) -> bool {
         self.interrupted.contains_key(&group)
     }
@@ -140,7 +142,7 @@ impl PendingReplicas {
         self.interrupted.remove(&group);
     }
 
-    /// Resumes an interrupted creation, because group 0 has listed it again. Returns `true` if there was such a
+    /// Resumes an interrupted creation, because group 0 has replayed its entry. Returns `true` if there was such a
     /// creation. Its record is then already durable, and only the manifest write remains.
     pub(super) fn resume(&mut self, group: GroupId) -> bool {
         let found = self.interrupted.remove(&group);
@@ -164,8 +166,8 @@ impl PendingReplicas {
         self.mark_logged(returned);
     }
 
-    /// Skips a creation on a sibling whose log already has a damaged or a later replica of the group. The group is
-    /// still reported as logged, so that shard 0 does not wait for it.
+    /// On a sibling: reports `group` to shard 0 as logged without creating a replica, so that shard 0 does not wait for
+    /// it. Used if the sibling already has a damaged or a newer replica of the group, or the record of its removal.
     pub(super) fn skip_creation(&mut self, group: GroupId) {
         self.unreported.push(group);
     }
@@ -178,11 +180,14 @@ impl PendingReplicas {
     }
 
     /// Moves all logged creations to `recording`, and returns the index that the caller must write to the manifest.
-    /// That is the index of the last entry of group 0 that ordered one of them.
+    /// That is the highest index of the entries of group 0 from which these creations come.
     ///
-    /// Returns `None` if there is nothing to record, if another write is in flight, or if any creation lacks a durable
-    /// record. One entry can create many groups, and the manifest may cover the entry only when all their records are
-    /// durable.
+    /// Returns `None` in these cases:
+    ///
+    /// * There is nothing to record.
+    /// * Another manifest write for creations is in flight.
+    /// * Some creation lacks a durable record. One entry can create many groups, and the manifest may cover the entry
+    ///   only when all their records are durable.
     pub(super) fn begin_recording(&mut self) -> Option<Index> {
         let is_settled = self.logging.is_empty()
             && self.recording.is_empty()

@@ -1,17 +1,19 @@
 //! Creates the initial replicas of new groups. Group 0, the cluster's metadata group, is created from the *genesis*
-//! (the cluster's initial configuration). All other groups are created by entries of group 0.
+//! (the cluster's initial configuration). That step is called *forming* or *bootstrapping* the cluster. All other
+//! groups are created by entries of group 0.
 //!
 //! Group 0 replays its entries after a restart. A replica that was created a second time would have forgotten its
-//! votes. To prevent that, the node's *manifest* file stores the index of the last entry whose creations are done, and
-//! a replica starts only after that index is durable:
+//! votes. To prevent that, the node's *manifest* file stores the index of the last entry whose creations are done. The
+//! manifest *covers* the creations up to that index, and writing it is called *recording* them. A replica starts only
+//! after that write is durable:
 //!
 //! ```text
 //!   entry of group 0 ──> `created` record is durable ──> index in the manifest is durable ──> replica starts
 //!                        (a write to the log)            (a background write)
 //! ```
 //!
-//! Entries at or below the index in the manifest create nothing. For an entry above it, a `created` record that is
-//! already in a log is not written again. Several creations share one write of the manifest.
+//! Entries that the manifest covers create nothing. If a later entry is replayed, and a log already has the replica's
+//! `created` record, the record is not written again. Several creations share one write of the manifest.
 
 use super::restart::seed_of;
 use crate::codes::Code;
@@ -50,8 +52,8 @@ impl<S: Environment> Shard<S> {
 
     /// Makes space in the log for a new replica. Returns whether the replica can be created now.
     ///
-    /// A replica is created even if this binary cannot run its state machine, so that later creations need not wait.
-    /// Its machine is then stopped, which the status reports.
+    /// This does not check whether the binary can run the replica's state machine, because a refusal would block all
+    /// later creations. Such a replica starts with a stopped machine, which the node's status reports.
     pub(super) fn make_space_for(&mut self, new_replica: &NewReplica) -> bool {
         let bytes = record::record_bytes(new_replica.created.encode().len());
         let has_slot = self.has_slot_for(new_replica.group);
@@ -61,8 +63,8 @@ impl<S: Environment> Shard<S> {
         has_slot && (log.make_space(bytes) || (frees_space && log.make_space_using_reserve(bytes)))
     }
 
-    /// Returns whether the log's limit on the number of groups allows this group. A group whose replica was removed
-    /// still occupies a slot with its tombstone (the record of the removal).
+    /// Returns whether the log has a slot for this group. The log has a limited number of slots, one for each group. A
+    /// group already has a slot if it has a running replica here, or a tombstone (the record of a removed replica).
     pub(super) fn has_slot_for(&self, group: GroupId) -> bool {
         let log = &self.context.log;
         self.groups.contains_key(&group)
@@ -70,8 +72,9 @@ impl<S: Environment> Shard<S> {
             || log.group_count() < log.groups_max()
     }
 
-    /// Creates this node's replicas of the groups that group 0 has added. Replicas that belong to other shards are sent
-    /// there. If the log has no space for a replica, that replica and all later replicas are retried later.
+    /// Creates this node's replicas of the groups that group 0 has added. A replica that belongs to another shard is
+    /// passed to that shard. If the log has no space for a replica, the function stops there, and a later call
+    /// continues.
     pub(super) fn carry_out_creations(&mut self) {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
@@ -88,6 +91,7 @@ impl<S: Environment> Shard<S> {
         };
         self.membership.pending.is_stalled = false;
         let mut elsewhere = Vec::new();
+        // Caches the initial settings (`BirthSettings`) of the last keyspace that was looked up.
         let mut settings: Option<(String, Option<Vec<u8>>)> = None;
         for creation in list.creations {
             let is_here = self.groups.contains_key(&creation.group)
@@ -97,7 +101,7 @@ impl<S: Environment> Shard<S> {
                 continue;
             }
             let new_replica = NewReplica::of_creation(&creation, self.context.node);
-            // The creation may be meant for an earlier data directory that had this node's id.
+            // Skip a creation that was meant for an earlier data directory (*incarnation*) with this node's id.
             let is_own = |it: &NewReplica| it.created.incarnation == self.context.facts.incarnation;
             let Some(mut new_replica) = new_replica.filter(is_own) else {
                 continue;
@@ -195,6 +199,7 @@ impl<S: Environment> Shard<S> {
         self.record_creations();
     }
 
+    /// Builds a new, empty replica and its state machine, and adds it to the shard.
     pub(super) fn start_replica(&mut self, new_replica: &NewReplica) -> Result<(), ShardError> {
         let id = new_replica.group;
         if mutant::is(Mutant::ActsBeforeManifest) && self.groups.contains_key(&id) {
@@ -301,8 +306,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Informs all shards if the durable manifest has a newer format version, so that records which need that format
-    /// may be written.
+    /// Checks whether the durable manifest has a newer format version than this shard knew of. If so, informs the other
+    /// shards, because log records that need that format may now be written.
     pub(crate) fn announce_format(&mut self) {
         let Some(written) = self.manifest.format() else {
             return;

@@ -1,10 +1,14 @@
 //! Starts the replicas that were found on disk, at startup or after a repair.
 //!
-//! Each replica continues from its checkpoint (snapshot) and its log. If this binary cannot run a group, or its state
-//! does not fit into memory, only that group's state machine is refused, and the shard still starts.
+//! Each replica continues from its checkpoint (snapshot) and its log. This binary may be unable to run a group's state
+//! machine, or the state may not fit into memory. The replica then starts without a machine, and the rest of the shard
+//! is not affected.
 //!
-//! A state machine runs inside a `Host`. It may retain log entries as part of its state, and its *live set* lists those
-//! entries.
+//! A state machine runs inside a `Host`. The machine may retain log entries as part of its state, and its *live set*
+//! lists those entries.
+//!
+//! In a *forced recovery*, an operator makes one replica *take over* its group, so that the group continues without its
+//! quorum.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::cleaning::id_of;
@@ -37,9 +41,13 @@ impl<S: Environment> Shard<S> {
         }
         let is_first = found.description.is_first_member(found.created.replica);
         let manifest = &self.manifest.current();
-        // The manifest's `created_up_to` is the last entry of group 0 (the metadata group) whose creations are
-        // finished. A replica from a later entry has not run yet, unless an operator has forced a recovery. A recovery
-        // of group 0 can move that index back, and a recovery of the replica's own group can have created the replica.
+        // Detect a creation that a restart interrupted. `created_up_to` is the last entry of the metadata group whose
+        // creations have finished on this node. An initial replica from a later entry has normally never run. There are
+        // two exceptions:
+        //
+        // * A forced recovery of the metadata group has moved `created_up_to` back. A nonzero term then shows that the
+        //   replica has run.
+        // * The replica's own group has been through a forced recovery, which may have created the replica.
         let has_acted = manifest.created_history != 0 && found.raft.hard_state.term > Term::ZERO
             || found.created.recovery_number != 0;
         if is_first && found.description.created > manifest.created_up_to && !has_acted {
@@ -105,7 +113,8 @@ impl<S: Environment> Shard<S> {
         self.groups.insert(group.id(), Box::new(group));
     }
 
-    /// Starts a repaired replica, which has just been read from disk again.
+    /// Starts a repaired replica, which has just been read from disk again. If a forced recovery was waiting for the
+    /// replica, the replica then takes over its group.
     pub(crate) fn on_repaired(
         &mut self,
         id: GroupId,
@@ -126,8 +135,7 @@ impl<S: Environment> Shard<S> {
         }
         self.add_recovered(*found);
         if let Some(take_over) = take_over {
-            // The result can be ignored. The operator repeats the request for the forced recovery, and then gets any
-            // refusal.
+            // A refusal can be ignored here. The operator repeats the request, and receives the refusal then.
             let _ = self
                 .take_overs
                 .take_over(&mut self.groups, &mut self.context, id, take_over);
@@ -138,8 +146,8 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// Returns the seed of a replica's random numbers. It combines the node's seed with the group id, so that it differs
-/// between the replicas of a group.
+/// Returns the seed of a replica's random numbers. It combines the node's seed with the group id, so that the replicas
+/// on one node get different seeds.
 pub(super) fn seed_of<S: Environment>(context: &ShardContext<S>, group: GroupId) -> u64 {
     context.facts.seed ^ (u64::from(group.number()) << 32)
 }
@@ -157,7 +165,8 @@ fn recovered_host<S: Environment>(
         .as_ref()
         .filter(|_| context.log.last_kept(id).is_some())
         .cloned();
-    // The memory that a state needs is known only while it is decoded, so the input is cut off when memory runs out.
+    // The memory that a state needs is not known before it is decoded. So check the free memory before each chunk of
+    // the checkpoint, and cut off the input when none is left.
     let (is_cut, disk) = (
         Rc::new(Cell::new(found.is_truncated)),
         context.log.disk().clone(),
@@ -180,8 +189,8 @@ fn recovered_host<S: Environment>(
         }
         Some(Err(error)) => Host::refused(machine, commit, &error),
     };
-    // There is no machine to ask for the live set, so read it from the checkpoint. The log must not free the entries in
-    // it.
+    // The log must not free the entries in the live set. There is no machine to ask for that set, so read it from the
+    // checkpoint.
     (
         host,
         spare.and_then(|it| LiveSet::of_checkpoint(&mut Stream::new(it.into_iter())).ok()),
@@ -228,7 +237,7 @@ pub fn trial_restore(
         Err(error) => return (Some(error.to_string()), Vec::new()),
     };
     let pieces = base.host.map(Arc::new);
-    // The live set precedes the state in a checkpoint, so only the first pieces are copied.
+    // The live set precedes the state in a checkpoint. Clone the chunks lazily, so that only the first ones are copied.
     let live = pieces.clone().and_then(|pieces| {
         let copies = (0..pieces.len()).map(move |at| pieces[at].clone());
         LiveSet::of_checkpoint(&mut Stream::new(copies)).ok()

@@ -1,16 +1,17 @@
 //! Creates new replicas on the *siblings*, which are the shards of the node other than shard 0.
 //!
-//! New groups are ordered by entries of group 0, the cluster's metadata group. So that no replica is created twice, the
-//! node's *manifest* file stores the index of the last entry that was carried out. The manifest *covers* the creations
-//! up to that index.
+//! New groups are created by entries of group 0, the cluster's metadata group. Those entries are replayed after a
+//! restart, but no replica may be created twice. The node's *manifest* file therefore stores the index of the last
+//! entry that was carried out. The manifest *covers* the creations up to that index.
 //!
-//! A replica may start only when its `created` record is durable in the log of its shard, and the durable manifest
-//! covers it. Shard 0 has group 0 and the manifest, but each shard has its own log, so the shards must coordinate:
+//! A replica may start only when it is *logged* (its `created` record is durable in its shard's log) and *recorded*
+//! (the durable manifest covers it). Shard 0 has group 0 and the manifest, but each shard has its own log, so the
+//! shards coordinate:
 //!
-//! ```text
-//!   shard 0   Create ──┐                        ┌──> writes the manifest ── CreationsRecorded ──┐
-//!   sibling            └──> writes its log ── CreationsLogged                                   └──> replicas start
-//! ```
+//! 1. Shard 0 sends `Create` to the sibling.
+//! 2. The sibling writes the records to its log, and answers `CreationsLogged`.
+//! 3. Shard 0 writes the manifest, and sends `CreationsRecorded`.
+//! 4. The sibling starts the replicas.
 //!
 //! One entry can create replicas on several shards, and the manifest is written only when all their records are
 //! durable. If the process ends before that, the next process reads the creations from group 0 again, and does not
@@ -28,8 +29,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The creations in progress on the siblings, as tracked by shard 0.
 #[derive(Debug, Default)]
 pub(super) struct SiblingCreations {
-    /// Creations that were sent to their shards, and have not been reported as durable yet. Each has the index of the
-    /// entry of group 0 that ordered it.
+    /// Creations that were sent to their shards, and have not been reported as logged yet. The value is the index of
+    /// the entry of group 0 that created the group.
     sent: BTreeMap<GroupId, Index>,
     /// Creations that are durable in the log of their shard, but that the manifest does not cover yet.
     logged: BTreeMap<GroupId, Index>,
@@ -53,8 +54,8 @@ impl SiblingCreations {
         is_durable && self.recording.is_empty()
     }
 
-    /// Moves all logged creations to `recording`, because a write of the manifest begins. Returns the index of the last
-    /// entry of group 0 that ordered one of them.
+    /// Moves all logged creations to `recording`, because a write of the manifest begins. Returns the highest index of
+    /// the entries of group 0 from which these creations come.
     pub(super) fn begin_recording(&mut self) -> Option<Index> {
         let logged = std::mem::take(&mut self.logged);
         let created = logged.values().copied().max();
@@ -130,7 +131,7 @@ impl<S: Environment> Shard<S> {
         self.create_waiting();
     }
 
-    /// Writes the records of the creations from shard 0, as far as the log has space.
+    /// Writes the `created` records of the creations that shard 0 has sent, until the log has no more space.
     pub(super) fn create_waiting(&mut self) {
         self.membership.pending.is_stalled = false;
         while let Some(new_replica) = self.membership.pending.waiting.pop_front() {

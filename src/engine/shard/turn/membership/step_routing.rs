@@ -1,8 +1,10 @@
 //! Routes the messages about membership changes between the leader of group 0 and the leaders of other groups.
 //!
 //! Group 0, the cluster's metadata group, decides which members each group should have. Its leader sends a *step*
-//! (`Step`), which asks a group's leader to work towards those members. That leader answers with a *report* of its
-//! current configuration. Between nodes, these messages (`StepWord`) always travel from shard 0 to shard 0:
+//! (`Step`), which asks a group's leader to work towards those members. The group's leader answers with a `Report` of
+//! its current configuration, which group 0 acknowledges with `Noted`.
+//!
+//! All these are *step messages* (`StepWord`). Between nodes, they always travel from shard 0 to shard 0:
 //!
 //! ```text
 //!   shard 0 of group 0's leader <──> shard 0 of the member's node <──> the shard that has the group
@@ -18,9 +20,10 @@ use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::peer::{Hint, Step, StepWord, step_word, write_step_word};
 
 impl<S: Environment> Shard<S> {
-    /// Sends the messages that were queued in this turn (iteration of the event loop). A message for this node may
-    /// cause a response. That response stays queued until the next turn, so that the exchange cannot keep a turn from
-    /// ending.
+    /// Sends the step messages that were queued in this turn (iteration of the event loop).
+    ///
+    /// A message addressed to this node is handled at once, and may queue a response. The response is sent in the next
+    /// turn. Otherwise a local exchange could keep the turn from ending.
     #[inline]
     pub(crate) fn flush_steps(&mut self) {
         if let Some(outgoing) = self.context.steps.take_outgoing() {
@@ -73,6 +76,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
+    /// Handles a message that the node `from` has sent to this node, or passes it to the shard that has its group.
     fn on_step_message(&mut self, from: NodeId, message: StepWord) {
         match message {
             StepWord::Step(Step { group, .. }) | StepWord::Noted(group, _)
@@ -84,9 +88,9 @@ impl<S: Environment> Shard<S> {
             }
             StepWord::Step(step) => deliver_step(&mut self.groups, &mut self.context, from, step),
             StepWord::Noted(id, actual) => {
-                // `Noted` is group 0's acknowledgement of a report. Ignore it while a forced recovery has left two
-                // conflicting versions (*histories*) of the group, and this replica may have entries that the other
-                // lacks. Group 0 may still switch to the other history.
+                // Ignore the acknowledgement if the group has two conflicting histories, and this replica may have
+                // entries that the other history lacks. Group 0 may still switch to the other history. Such a conflict
+                // can arise when an operator forces a group to continue without its quorum.
                 if !self
                     .histories
                     .is_retained_after_conflict(&self.groups, &self.context, id)
@@ -107,14 +111,15 @@ impl<S: Environment> Shard<S> {
             StepWord::Hint(hint) => self.changes.on_group_hint(&mut self.context, from, hint),
             StepWord::NoSlot(group) => self.changes.on_no_slot(&self.context, from, group),
             StepWord::Report(_) => {}
-            // The enum is non-exhaustive. Clippy reports a message that lacks its own arm.
+            // The enum is non-exhaustive, so this arm is required. Clippy warns if it matches a known message.
             _ => {}
         }
     }
 }
 
-/// Advances the membership changes that were recently requested or have just progressed. Called on every tick, so that
-/// a small group moves in a few round trips instead of waiting for its periodic work.
+/// Advances the membership changes that were recently requested or have just progressed. Such a change is *hurried* for
+/// a short time: it is advanced on every tick, and not only by the periodic housekeeping. A small group can thus move
+/// to other nodes within a few round trips.
 pub(crate) fn hurry_changes<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     for (id, until_tick) in context.steps.take_hurried() {
         if let Some(group) = groups.get_mut(&id)

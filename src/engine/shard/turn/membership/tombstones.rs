@@ -1,25 +1,22 @@
 //! Deletes a replica that was removed from its group, and leaves a *tombstone* in its place.
 //!
-//! A removed replica may have been down during its removal, and silence from its group proves nothing. So a replica is
+//! A replica may have been down while it was removed, and silence from its group proves nothing. So the replica is
 //! deleted only when a leader sends a *proof*, which states that the group's committed configuration has no member on
-//! this node.
+//! this node. A leader sends a proof when it commits the removal. It also sends one in answer to a *removal query*
+//! (`Doubts`), which a replica without a leader sends to its peers.
 //!
-//! ```text
-//!   the leader commits the removal ────────────────────────┐
-//!   a replica without a leader asks all peers ──> leader ──┴─> proof ──> replica is replaced by a tombstone
-//!                                                                        (in one write to the log)
-//! ```
-//!
-//! The tombstone is a `created` record without a state machine. It holds the greatest replica number that the group had
-//! issued, and no replica up to that number is created here again. Otherwise a late message could recreate the replica,
-//! which would not remember its earlier votes and acknowledgements.
+//! The tombstone is a `created` record without a state machine. It replaces the replica in one write to the log. It
+//! holds the greatest replica number that the group had issued, and no replica up to that number is created here again.
+//! Otherwise a late message could recreate the replica, which would not remember its earlier votes and
+//! acknowledgements.
 //!
 //! Special cases:
 //!
 //! * When an operator forces a group to continue without its quorum, a new *history* of the group begins. A proof
-//!   counts only if it comes from the replica's own history, or from a later one that supersedes the replica.
-//! * Former members that are restored from old copies of their disks can elect their own leader, and then none of them
-//!   lacks one. So leaders ask for proofs too, after each new connection.
+//!   counts only if it comes from the replica's own history, or from a later history that *covers* the replica, which
+//!   means that it has kept all the replica's entries.
+//! * Former members that are restored from old copies of their disks can elect a leader among themselves. They would
+//!   then never ask, so leaders send removal queries too, after each new connection.
 //! * A replica that has committed entries which its group lacks is kept on disk, inactive.
 //! * The replica of group 0, the cluster's metadata group, is not deleted in this way. The node needs it until the node
 //!   has left the cluster.
@@ -41,14 +38,13 @@ use margay_wire::peer::{Proof, RemovalWord, removal_word};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
-/// Ticks between two *removal queries*, which ask the peers whether replicas of this shard are still members of their
-/// groups.
+/// The number of ticks between two removal queries.
 const REMOVAL_QUERY_PAUSE_TICKS: u64 = 100;
 /// Maximum number of groups in one removal query. The other groups follow in later queries. The proofs for this many
 /// groups fit into one frame, however long their histories are.
 const REMOVAL_QUERY_GROUPS_MAX: usize = 128;
-/// How many removal queries include each group that this shard leads, after a peer has connected. One is not enough,
-/// because the peer may learn of the group's real leader only later.
+/// After a peer has connected, each group that this shard leads is included in about this many removal queries. One is
+/// not enough, because the peer may learn of the group's real leader only later.
 const LEADER_QUERY_ROUNDS: usize = 5;
 
 /// The tombstones of a shard, and the state of its removal queries.
@@ -98,17 +94,18 @@ impl Tombstones {
         tombstones.map(|it| (it.group, it.created.replica))
     }
 
-    /// Makes the leaders on this shard take part in removal queries again. Called when a peer has connected, because
-    /// the peer may know that groups have left this node.
+    /// Makes the next removal queries include the groups that this shard leads. Called when a peer has connected,
+    /// because the peer may know that this node's replicas were removed.
     pub(crate) fn restart_leader_queries(&mut self) {
         self.leader_query_count = 0;
     }
 
-    /// Returns the refusal to send for a client's query or sessionless command. If the group has a tombstone here,
-    /// every second `UnknownGroup` is replaced by `NotLeader`.
+    /// Returns the refusal to send for a client's query or sessionless command. If the group has a tombstone here, the
+    /// answer alternates between `UnknownGroup` and `NotLeader`.
     ///
-    /// Released client libraries need both. After `UnknownGroup`, they fetch a new map of the groups but ask the same
-    /// node again. After `NotLeader`, they try another node but keep their old map.
+    /// The client libraries that have been released need both answers to find the group. After `UnknownGroup`, they
+    /// fetch a new map of the groups but ask the same node again. After `NotLeader`, they try another node but keep
+    /// their old map.
     pub(crate) fn redirect_refusal(&mut self, group: GroupId, refusal: Refusal) -> Refusal {
         if refusal != Refusal::UnknownGroup || !self.has(group) {
             return refusal;
@@ -124,7 +121,8 @@ impl Tombstones {
     /// Sends a removal query for the groups whose local replicas are damaged or know no leader. After a new connection,
     /// the query also includes the groups that this shard leads. Called periodically.
     ///
-    /// The query is not sent only to the members that a replica knows, because all of those may have been removed too.
+    /// The query also goes to nodes that a replica does not know as members, because all the members that it knows may
+    /// have been removed too. A leader does not ask the members of its own configuration.
     pub(crate) fn ask_about_removals<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -222,7 +220,7 @@ impl Tombstones {
         }
     }
 
-    /// Removes the tombstones of deleted groups, which are not needed because no replica of a deleted group is created.
+    /// Removes the tombstones of deleted groups. They are not needed, because no replica of a deleted group is created.
     /// Returns whether the log had space for all removal records.
     pub(super) fn drop_for_deleted_groups<S: Environment>(
         &mut self,
@@ -269,6 +267,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
+    /// Replaces the local replica by a tombstone, if `proof` applies to it and none of the special cases forbids it.
     fn on_proof(&mut self, proof: &Proof) {
         let id = proof.group;
         let is_proven = replica_to_delete(
@@ -294,8 +293,8 @@ impl<S: Environment> Shard<S> {
         }
         let standing = self.groups.get(&id).map(|it| it.replica.standing());
         let standing = standing.or(self.repairs.find(id).map(|it| it.logged.standing));
-        // A split replica has a log that diverges from the group's log, so it may hold the only copy of committed
-        // entries.
+        // A *split* replica has a log that diverges from the group's log. Keep it, because it may hold the only copy of
+        // committed entries.
         if standing == Some(Standing::Split) && !is_covered {
             self.histories.on_removed(id);
             return;
@@ -318,8 +317,10 @@ impl<S: Environment> Shard<S> {
 /// Returns the number of the local replica to which `proof` applies, or `None` if it applies to none. The caller
 /// deletes the replica only if that number is at most `proof.greatest`.
 ///
-/// Returns 0, which always passes that test, for a damaged replica that has lost its number, and for an intact replica
-/// that a later history supersedes.
+/// In two cases the result is 0, which always passes the caller's test:
+///
+/// * The replica is damaged, and its number is unknown.
+/// * The replica is intact, and the proof comes from a later history that covers it.
 fn replica_to_delete<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -328,7 +329,8 @@ fn replica_to_delete<S: Environment>(
     proof: &Proof,
 ) -> Option<ReplicaNumber> {
     if let Some(group) = groups.get(&proof.group) {
-        // A forced recovery has superseded this replica, and no new replica will be created here to replace it.
+        // A later history covers this replica. The proof shows that this history has no member here, so no new replica
+        // will replace this one.
         if histories.is_covered_by(groups, proof.group, &proof.history) {
             return (group.identity.description().origin() == proof.origin)
                 .then(ReplicaNumber::default);

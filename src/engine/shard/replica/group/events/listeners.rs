@@ -5,8 +5,8 @@
 //! session gets them. This choice is a *binding*. The client numbers its bindings, and a higher number supersedes a
 //! lower number.
 //!
-//! The client acknowledges events with *receipts*. The response to a `Linearizable` command is held back until the
-//! command's events are acknowledged, or until a timeout.
+//! The client acknowledges events with *receipts*. If a command has the consistency level `Linearizable`, its response
+//! is held back until the command's events are acknowledged, or until a timeout.
 //!
 //! None of this state is replicated. After a restart or a change of leader, clients report again what they have
 //! received, and retry the commands that were waiting.
@@ -23,7 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) enum EventRoute {
     /// This replica sends the events, as long as it is the leader.
     Leader,
-    /// This replica sends the events in any role, as long as it keeps up with the leader.
+    /// The client has chosen this replica. It sends the events even as a follower, as long as it keeps up with the
+    /// leader.
     Reader,
     /// The replica on the given node sends the events. This replica is the leader, and only gets the receipts.
     Elsewhere(NodeId),
@@ -32,48 +33,49 @@ pub(crate) enum EventRoute {
 /// The current binding of one session, and how far its events have been sent and acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Listener {
-    /// The request that created the binding. To tell the client that the binding has ended, this request is refused.
+    /// The request that created the binding. When the binding ends, the client is notified by a refusal of this
+    /// request.
     pub(super) to: Requester,
     pub(super) route: EventRoute,
     pub(super) attachment: Attachment,
     /// The number that the client gave this binding.
     binding: u32,
-    /// The number of the last event that was sent through this binding, or that the client already had when the binding
-    /// began.
+    /// The number of the last event that was sent through this binding. It starts at the last event that the client
+    /// already had.
     pub(super) sent: u64,
     /// The number of the last event that the client has acknowledged.
     pub(super) received: u64,
     /// The approximate size of the events that were sent but not acknowledged.
     pub(super) in_flight_bytes: u64,
-    /// The highest log index whose events the client may have lost. A client acknowledges lost events like delivered
-    /// events, so `received` alone does not prove delivery.
+    /// The highest log index whose events the client may have lost. It is needed because `received` also advances past
+    /// lost events, and so does not prove delivery.
     pub(super) lost: Index,
 }
 
-/// An applied `Linearizable` command whose response waits for receipts. If the command published events to several
-/// sessions, it waits for one session after the other.
+/// An applied `Linearizable` command whose response waits for receipts. The sessions to which the command published
+/// events are its *receivers*. The command waits for one receiver at a time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReceiptWait {
     pub(super) to: Requester,
     pub(super) command: (SessionId, SequenceNumber),
-    /// The number of receiving sessions that the command no longer waits for.
+    /// The number of receivers that the command no longer waits for.
     pub(super) receivers_done: usize,
-    /// Whether one of the receiving sessions has lost its events, or did not acknowledge them in time.
+    /// Whether a receiver has lost its events, or did not acknowledge them in time.
     pub(super) is_unreceived: bool,
 }
 
 /// The listeners of one replica, at most one for each open session, and the commands that wait for receipts.
 ///
-/// `readers` is the last field because it is read whenever entries are applied. In this position, it is adjacent in
-/// memory to `Group::tail`, which is needed then too.
+/// The order of the fields is the memory layout. `readers` comes last, next to `Group::tail`, because applying entries
+/// reads both.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub(crate) struct Listeners {
     pub(super) sessions: BTreeMap<SessionId, Listener>,
     /// The sessions for which sending must be retried, usually because their connection's send buffer was full.
     pub(super) blocked: BTreeSet<SessionId>,
-    /// The waiting commands, each with its deadline. The key consists of the receiving session, the number of the
-    /// awaited event, and a value of `waits_added` that makes the key unique.
+    /// The waiting commands, each with its deadline. The key is `(receiver, number of the awaited event, serial)`. The
+    /// serial is taken from `waits_added`, and makes the key unique.
     waits: BTreeMap<(SessionId, u64, u64), (ReceiptWait, LogTime)>,
     /// The number of waits that were ever registered.
     waits_added: u64,
@@ -117,6 +119,8 @@ impl Listeners {
             self.sessions.insert(session, new);
         }
         let known = self.sessions.get_mut(&session).expect("it is there now");
+        // The sizes of single events are not recorded, so reduce `in_flight_bytes` in proportion to the number of
+        // events that this call acknowledges.
         let before = known.sent.saturating_sub(known.received);
         known.received = known.received.max(listen.received);
         let left = known.sent.saturating_sub(known.received);
@@ -133,7 +137,8 @@ impl Listeners {
         }
     }
 
-    /// Removes the listener of a session if its binding is older than `binding`, which the client has begun elsewhere.
+    /// Removes the listener of a session if its binding number is below `binding`. The client has then made a newer
+    /// binding elsewhere.
     pub(super) fn forget_before(&mut self, session: SessionId, binding: u32) {
         let known = self.sessions.get(&session);
         if known.is_some_and(|known| known.binding < binding) {
@@ -148,13 +153,12 @@ impl Listeners {
         }
     }
 
-    /// Returns whether any session has the route `Reader` or `Elsewhere`, which means that its client has chosen a
-    /// particular replica.
+    /// Returns whether any session has the route `Reader` or `Elsewhere`.
     pub(crate) fn has_readers(&self) -> bool {
         !self.readers.is_empty()
     }
 
-    /// Returns whether any session listens at the replica on `node`, which is another node.
+    /// Returns whether any session has the route `Elsewhere(node)`.
     pub(crate) fn has_any_at(&self, node: NodeId) -> bool {
         self.readers.contains_key(&EventRoute::Elsewhere(node))
     }

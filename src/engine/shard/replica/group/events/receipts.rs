@@ -2,11 +2,11 @@
 //!
 //! A receipt has two effects:
 //!
-//! * It may release responses. The response to a `Linearizable` command is held back until the events that the command
-//!   published are received, or a timeout passes.
-//! * It lets the replicas drop events. They keep a session's events, up to a limit, until they learn from the log that
-//!   the events were received. So the leader records receipts in its next *refresh entry*, the entry in which it also
-//!   logs keep-alives.
+//! * It may release responses. The response to a `Linearizable` command is held back until the command's *receivers*
+//!   have acknowledged its events, or until a timeout. The receivers are the sessions to which the command published
+//!   events.
+//! * It lets the replicas drop events. A replica keeps a session's events, up to a limit, until it learns from the log
+//!   that they were received. So the leader logs receipts together with keep-alives, in its next *refresh entry*.
 
 use crate::limits::WAITERS_MAX;
 use crate::shard::parts::{Environment, Requester};
@@ -61,8 +61,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Answers an applied command. If the command must wait for events to be received, the response is sent when they
-    /// are, or when the wait times out.
+    /// Answers an applied command once its receivers have acknowledged its events or have timed out. That may be at
+    /// once.
     pub(crate) fn answer_when_received<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -80,8 +80,8 @@ impl Leader<'_> {
         );
     }
 
-    /// Ends the waits for events of `session` up to `number`. Each affected command is answered, or waits for its next
-    /// receiving session.
+    /// Ends the waits for events of `session` up to the event `number`. Each affected command is answered, or waits for
+    /// its next receiver.
     pub(crate) fn end_waits_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -93,7 +93,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Ends the waits that have timed out. Each affected command is answered, or waits for its next receiving session.
+    /// Ends the waits that have timed out. Each affected command is answered, or waits for its next receiver.
     pub(crate) fn end_late_waits<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for wait in self
             .listeners
@@ -115,8 +115,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Makes the command wait for the next receiving session that has not acknowledged its events and has not timed
-    /// out. Answers the command if there is no such session.
+    /// Makes the command wait for the next receiver that has neither acknowledged its events nor timed out. Answers the
+    /// command if there is no such receiver.
     fn wait_or_answer<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -131,8 +131,8 @@ impl Leader<'_> {
         };
         let now = self.state.clock.now(context.observed);
         for &(receiver, number) in &awaited.receivers[wait.receivers_done..] {
-            // Wait for a session even if an operator has revoked it. Its client may not know that yet, and may still
-            // act on the events that it has seen.
+            // `listed_session` also finds a session that an operator has revoked. Wait for such a session too: its
+            // client may not know of the revocation yet, and may still act on the events that it has seen.
             let view = self.machine.host.listed_session(receiver).map(|it| it.view);
             let received = self.listeners.received_by(receiver);
             if let Some(view) = view.filter(|view| received.max(view.events_received) < number) {
@@ -150,6 +150,8 @@ impl Leader<'_> {
         self.answer_from_cache(context, wait);
     }
 
+    /// Makes the command wait for a receipt for `event`, which is a receiver and an event number. The wait times out at
+    /// `until`.
     fn wait_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -158,14 +160,16 @@ impl Leader<'_> {
         until: LogTime,
     ) {
         if self.listeners.waiting_count() >= WAITERS_MAX {
-            // Too many commands are waiting. This one has been applied, so the refusal must not imply that it was
-            // rejected.
+            // Too many commands are waiting. This command has been applied, so use `NotReady`, which does not imply
+            // that it was rejected.
             return self.refuse_not_ready(context, wait.to);
         }
         self.listeners.add_wait(event, wait, until);
         context.housekeeping.add(self.id());
     }
 
+    /// Answers the command with the output that its session has cached. The response also tells the client if a
+    /// receiver may have missed the command's events.
     fn answer_from_cache<S: Environment>(&self, context: &mut ShardContext<S>, wait: ReceiptWait) {
         let (to, (session, sequence)) = (wait.to, wait.command);
         let Outcome::Decided {
@@ -175,8 +179,8 @@ impl Leader<'_> {
             output,
         } = self.machine.host.outcome(session, sequence)
         else {
-            // The output is gone, for example because the session has ended meanwhile. Do not report an ended session,
-            // because that refusal would imply that the command was not applied.
+            // The output is no longer cached, for example because the session has ended. Even then, refuse with
+            // `OutputGone`. A refusal that reports the end of the session would imply that the command was not applied.
             return context.refuse(to, self.head(), &Refusal::OutputGone);
         };
         let head = ResponseHead {

@@ -2,10 +2,11 @@
 //!
 //! Events are sent right after the entry that published them is applied. If the client's connection is full, they stay
 //! pending in the `Host` that runs the machine. The host limits the pending events of each session, and drops the
-//! oldest beyond that limit. Depending on how the session was opened, such a gap is either reported to the client or
-//! ends the session.
+//! oldest beyond that limit, which leaves a *gap*. Depending on how the session was opened, a gap is either reported to
+//! the client or ends the session.
 //!
-//! A *binding* is a client's choice of the connection and the replica through which its session gets events.
+//! A *binding* is a client's choice of the connection and the replica through which its session gets events. A
+//! `Listener` is the replica's record of a binding.
 
 use crate::shard::parts::{Environment, Outbox, Requester};
 use crate::shard::replica::group::events::listeners::EventRoute;
@@ -17,12 +18,12 @@ use margay_wire::client::{Event, Listen, OUTPUT_BYTES_MAX, Receipt};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeSet;
 
-/// The free space that must remain in a connection's send buffer after an event. Without it, events could block
-/// queries, because a query is answered only if the largest possible output would fit.
+/// The free space that must remain in a connection's send buffer after an event. A query is answered only if its
+/// largest possible output would fit into that buffer, so events must not fill it.
 const SPARE_BYTES: usize = OUTPUT_BYTES_MAX + (64 << 10);
 
-/// The limit on the bytes of events that were sent to a session but not acknowledged. If another shard owns the
-/// connection, this shard cannot see the connection's send buffer, so it relies on this limit to notice a slow client.
+/// The limit on the bytes of events that were sent to a session but not acknowledged. It detects a slow client whose
+/// connection belongs to another shard, where this shard cannot see the send buffer.
 const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
 
 /// The result of `try_send_events`.
@@ -33,6 +34,7 @@ enum SendOutcome {
     FatalGap,
 }
 
+/// Returns whether `session` was opened with the option to end rather than lose an event.
 fn ends_at_gap(host: &Host, session: SessionId) -> bool {
     host.overflow(session) == Some(Overflow::EndSession)
 }
@@ -58,8 +60,8 @@ impl Group {
         Ok(())
     }
 
-    /// Handles a receipt, in which a client reports to the leader at which node it listens, and which events it has
-    /// received or lost.
+    /// Handles a *receipt*, which a client sends to the leader. A receipt names the node at which the client listens,
+    /// and the events that the client has received or lost. A follower redirects the client.
     pub(crate) fn on_receipt<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -76,6 +78,8 @@ impl Group {
             self.listeners.forget_before(session, listen.binding);
             return Err(self.routing().not_leader());
         };
+        // This is the first listener at that node. Have the commit index announced again, so that the replica there can
+        // apply entries and send their events without waiting for a heartbeat.
         if route != EventRoute::Leader && !self.listeners.has_any_at(receipt.node) {
             state.notified_commit = Index::ZERO;
             self.schedule_apply(context);
@@ -101,6 +105,7 @@ impl Group {
         }
     }
 
+    /// Removes the listener of `session`. If the client is still connected, it gets `refusal`.
     fn end_binding<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -115,30 +120,33 @@ impl Group {
         self.listeners.forget(session);
     }
 
-    /// Sends a session its unsent events, as far as its connection has capacity.
+    /// Sends a session its unsent events, as far as its connection has capacity. Ends the binding at a gap that the
+    /// session does not tolerate.
     pub(crate) fn send_events<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
     ) {
         if self.try_send_events(context, session) == SendOutcome::FatalGap {
-            // Make the client attach again. It then reports which events it really has, and `has_fatal_gap` decides
-            // whether the session can continue.
+            // This refusal makes the client attach its session again, and report which events it really has.
+            // `has_fatal_gap` then decides whether the session can continue.
             self.end_binding(context, session, &Refusal::UnknownAttachment);
         }
     }
 
-    /// Returns whether the session must not lose events, but events after the number `received` have already been
-    /// dropped.
+    /// Returns whether the event after the number `received` has been dropped, although the session must not lose
+    /// events. Such a session cannot continue, so its client can be told at once, before the session expires.
     ///
-    /// Such a session cannot continue and will expire, so its client can be told at once. The gap cannot be detected
-    /// when entries are applied, because acknowledgements reach the log too late.
+    /// Applying an entry cannot detect this. The log learns of acknowledgements with a delay, so the client may already
+    /// have an event that the host drops.
     pub(crate) fn has_fatal_gap(&self, session: SessionId, received: u64) -> bool {
         let next = self.machine.host.events_after(session, received).next();
         next.is_some_and(|(number, _)| number - 1 > received)
             && ends_at_gap(&self.machine.host, session)
     }
 
+    /// Sends a session its unsent events, until its connection is full or `IN_FLIGHT_BYTES_MAX` is reached. Returns
+    /// `Done` unless it meets a fatal gap, even if some events remain unsent.
     fn try_send_events<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -151,7 +159,8 @@ impl Group {
         if matches!(listener.route, EventRoute::Elsewhere(_)) {
             return SendOutcome::Done;
         }
-        // A machine that stopped in the middle of an entry may have published events that will never become valid.
+        // Send nothing if the connection is closed or the machine is not running. A machine that stopped in the middle
+        // of an entry may have published events that will never become valid.
         if !self.machine.state.is_running() || !context.attachments.is_open(listener.to.connection)
         {
             return SendOutcome::Done;
@@ -204,8 +213,9 @@ impl Group {
         }
     }
 
-    /// Called after the host was replaced. Ends the bindings of sessions that the new host does not have. Marks all
-    /// other sessions for sending, because the new host may hold events from entries that this replica never applied.
+    /// Called after the `Host` was replaced, for example by one restored from a checkpoint. Ends the bindings of
+    /// sessions that the new host does not have. Puts the other sessions into `blocked`, so that sending is retried:
+    /// the new host may hold events from entries that this replica never applied.
     pub(crate) fn recheck_listeners<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let sessions = self.listeners.sessions.keys().copied();
         let (open, gone): (BTreeSet<SessionId>, _) =

@@ -1,9 +1,16 @@
-//! Limits the memory that a checkpoint takes while it is written, so that the checkpoint slows down only its own group.
+//! Limits the extra memory that a checkpoint (snapshot) takes while it is written. Without a limit, one group's
+//! checkpoint could fill the node's memory, and so stall the other groups.
 //!
 //! While a checkpoint is written, every part of the state that changes exists twice. So each checkpoint gets an
-//! *allowance* of memory when it begins. If memory use grows by more than the allowance, the group is *slowed*, unless
-//! its state is too small to be the cause. The leader of a slowed group admits few commands that grow the state, and a
-//! follower pauses applying. `MemoryAllowance` has the arithmetic.
+//! *allowance* of memory when it begins, and has a *pace*:
+//!
+//! * `Usual`: no measures are needed.
+//! * `Hurried`: the checkpoint is written as fast as possible.
+//! * `Slowed`: memory use has grown by more than the allowance, and the group's state is large enough to be the cause.
+//!   The checkpoint is still hurried, but its *group* is slowed down. A leader rate-limits commands that grow the
+//!   state, and a follower pauses applying.
+//!
+//! `MemoryAllowance` has the arithmetic.
 
 use crate::limits::MemoryUse;
 use crate::shard::capacity::memory_allowance::{CheckpointPace, MemoryAllowance};
@@ -19,6 +26,8 @@ pub(super) struct CheckpointAllowances {
 }
 
 impl CheckpointAllowances {
+    /// Gives the group's new checkpoint an allowance. If the previous checkpoint is still listed, its pace carries
+    /// over.
     pub(super) fn begin(&mut self, group: GroupId, usage: MemoryUse) {
         let allowance = MemoryAllowance::new(usage);
         self.writing
@@ -45,8 +54,8 @@ impl CheckpointAllowances {
             .is_none_or(|it| it.0.try_admit(payload_bytes as u64, now_ns))
     }
 
-    /// Updates the pace of each checkpoint, and forgets those that have ended. Returns the groups that have just become
-    /// slowed, or have just ceased to be.
+    /// Updates the pace of each checkpoint, and forgets the checkpoints that have ended. Returns the groups whose pace
+    /// has changed to or from `Slowed`.
     pub(super) fn on_tick(&mut self, groups: &Groups, used_bytes: u64) -> Vec<GroupId> {
         let mut changed = Vec::new();
         self.writing.retain(|id, (allowance, pace)| {
@@ -54,7 +63,8 @@ impl CheckpointAllowances {
             let now = group.map_or(CheckpointPace::Usual, |it| {
                 allowance.pace(used_bytes, it.memory_bytes())
             });
-            // A group stays slowed until its checkpoint ends, so that it does not flap around the limit.
+            // The pace never goes back while the checkpoint is being written, so that the group does not flap around
+            // the limit.
             let now = if group.is_some() { now.max(*pace) } else { now };
             if (std::mem::replace(pace, now) == CheckpointPace::Slowed)
                 != (now == CheckpointPace::Slowed)

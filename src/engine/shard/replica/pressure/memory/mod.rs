@@ -2,17 +2,16 @@
 //!
 //! On each tick, a shard compares the memory use of the process with its limit. The thresholds are called *marks*:
 //!
-//! ```text
-//!   80 %  low         `health` reports a warning
-//!   90 %  full        as on a full disk, leaders hand over, or refuse commands that grow the state
-//!                     (`space`, `admission`)
-//!   94 %  exhausted   caches shrink, and followers stop applying entries; if that lasts, the largest state
-//!                     is dropped from memory (`unloading`)
-//!   97 %  critical    leaders stop applying too, and their states can be dropped as well
-//! ```
+//! * *Low*, 80%: the node's health report shows a warning.
+//! * *Full*, 90%: leaders hand over to nodes with free memory, or refuse commands that grow the state (`space`,
+//!   `admission`).
+//! * *Exhausted*, 94%: caches shrink, and followers stop applying entries. If that lasts, the largest state of a paused
+//!   replica is dropped from memory (`unloading`).
+//! * *Critical*, 97%: leaders stop applying too, so their states can be dropped as well. This mark has no `MemoryMark`
+//!   of its own.
 //!
-//! No mark changes the result of an entry. A command is either refused before it is appended, or applied later. Group
-//! 0, the cluster's metadata group, is exempt, so that keyspaces can always be deleted.
+//! No mark changes the result of an entry. A command is either refused before it is appended, or applied later. The
+//! marks do not restrict group 0, the cluster's metadata group, so that an operator can still delete keyspaces.
 
 mod allowances;
 mod reserve;
@@ -40,8 +39,8 @@ pub(crate) use unloading::ReloadState;
 
 /// A command is *heavy* if the memory that it needs when applied is at least the memory limit divided by this number.
 const HEAVY_DIVISOR: u64 = 1_000;
-/// A state counts as large if it takes at least the memory limit divided by this number. Shrinking by the same amount
-/// makes a state worth a new checkpoint.
+/// A state counts as large if its size is at least the memory limit divided by this number. A state that has shrunk by
+/// that many bytes is worth a new checkpoint.
 const LARGE_STATE_DIVISOR: u64 = 20;
 
 /// A shard's view of the memory use of its process.
@@ -52,12 +51,13 @@ pub(crate) struct MemoryMonitor {
     usage: Option<MemoryUse>,
     /// The earliest tick at which the next state may be dropped. `None` unless memory is exhausted.
     unload_tick: Option<u64>,
-    /// Whether this shard leads a group in which fewer members than a quorum have the state in memory.
+    /// Whether this shard leads a group whose members with the state in memory do not form a quorum.
     has_too_few_holders: bool,
-    /// The estimated memory of the last heavy command, and the ticks since that command was admitted.
+    /// The estimated bytes that the last heavy command needs, and the ticks since that command was admitted.
     heavy: Option<(u64, u64)>,
     reserve: MemoryReserve,
     allowances: CheckpointAllowances,
+    /// The largest states of each shard, from which the state to drop is chosen.
     candidates: Candidates,
 }
 
@@ -82,8 +82,8 @@ impl MemoryMonitor {
         self.mark >= MemoryMark::Full
     }
 
-    /// Returns whether a group that this shard leads may be refusing commands for lack of memory, even if no peer has
-    /// reported that it is full.
+    /// Returns whether this shard has its own reason to refuse commands for lack of memory. Either its node's memory is
+    /// full, or too few members of a group that it leads have the state in memory.
     pub(crate) fn may_block_a_group(&self) -> bool {
         self.is_full() || self.has_too_few_holders
     }
@@ -93,16 +93,18 @@ impl MemoryMonitor {
     }
 
     /// Returns whether memory use has reached `MEMORY_TIGHT_PERCENT`, or would reach it with another command like the
-    /// most recent heavy one.
+    /// last heavy command.
     pub(crate) fn is_tight(&self) -> bool {
         let heavy_bytes = self.heavy.map_or(0, |(bytes, _)| bytes);
         self.usage
             .is_some_and(|it| it.bytes_below(MEMORY_TIGHT_PERCENT) <= heavy_bytes)
     }
 
-    /// Returns whether to admit a command that will take `bytes` of memory beyond its own size, and remembers an
-    /// admitted command if it is heavy. Near the full mark, a heavy command is not admitted until the previous one has
-    /// had time to show in the measurement.
+    /// Returns whether to admit a command that needs `bytes` of memory in addition to its own size. Records the command
+    /// if it is heavy and admitted.
+    ///
+    /// The memory of the previous heavy command takes some ticks to show in the measurement. During that time, another
+    /// heavy command is refused if both together would exceed the full mark.
     #[cold]
     pub(crate) fn admit_growth(&mut self, bytes: u64) -> bool {
         let Some(usage) = self
@@ -128,13 +130,13 @@ impl MemoryMonitor {
             .is_none_or(|it| it.bytes_below(MEMORY_FULL_PERCENT) >= bytes)
     }
 
-    /// Called when a group has started, or has replaced its machine, to check whether that machine needs a memory
-    /// reserve.
+    /// Checks whether the group's machine asks the node to keep a reserve of memory free. Called when the group has
+    /// started, or has replaced its machine.
     pub(crate) fn on_new_machine(&mut self, group: &Group) {
         self.reserve.on_new_machine(group);
     }
 
-    /// Gives a checkpoint that has just begun its allowance: the memory that it may take while it is written. Group 0
+    /// Gives a checkpoint that has just begun its *allowance*: the memory that it may take while it is written. Group 0
     /// and tiny states are not limited.
     pub(crate) fn on_checkpoint(&mut self, group: GroupId, state_bytes: u64) {
         if let Some(usage) = self
@@ -170,6 +172,7 @@ impl MemoryMonitor {
         self.allowances.try_charge(group, payload_bytes, now_ns)
     }
 
+    /// Records the sizes of the largest states that another shard of this node has reported.
     pub(crate) fn on_largest_states(&mut self, sibling: ShardId, largest: LargestStates) {
         self.candidates.set(sibling, largest);
     }
@@ -183,7 +186,8 @@ impl MemoryMonitor {
         self.in_flight_bytes_max
     }
 
-    /// Returns the bytes that the node keeps free for timers and caches. States must not grow into this reserve.
+    /// Returns the bytes that the node keeps free for its caches and for the timers of state machines. States must not
+    /// grow into this reserve.
     pub(crate) fn reserve_bytes(&self) -> u64 {
         self.reserve.bytes()
     }
@@ -219,7 +223,8 @@ impl MemoryMonitor {
         })
     }
 
-    /// Returns a text such as `it uses 470 of 512 MiB of memory (91 %)`.
+    /// Returns a text such as `it uses 470 of 512 MiB of memory (91 %)`. If memory is badly fragmented, the text also
+    /// gives the size of the *holes*, which are unused parts of allocated pages.
     fn usage_text(&self) -> String {
         let MemoryUse {
             used_bytes,
@@ -261,23 +266,25 @@ impl MemoryMonitor {
 /// Tracks on a leader whether a quorum of its group still has the state in memory.
 #[derive(Debug, Default)]
 pub(crate) struct StateHolders {
-    /// The number of consecutive checks that found too few members with the state. One such check is not enough,
-    /// because a member may just have been restarting.
+    /// The number of consecutive checks that found too few members with the state.
     misses: u8,
-    /// Whether the state is so large that a member frees much memory by dropping it.
+    /// Whether the state counts as large (see `LARGE_STATE_DIVISOR`). Only then is a member that does not apply assumed
+    /// to have dropped the state.
     is_large: bool,
-    /// The members that were still restoring their machines at the last check. They apply nothing, but have not dropped
-    /// the state.
+    /// The members that were rebuilding their machines at the last check. They do not apply entries either, but that
+    /// does not mean that they lack memory.
     builders: Vec<ReplicaNumber>,
 }
 
 impl StateHolders {
+    /// Returns whether the members with the state do not form a quorum. This takes two consecutive checks, because a
+    /// single check may catch a member that is restarting.
     pub(crate) const fn are_too_few(&self) -> bool {
         self.misses > 1
     }
 
-    /// Returns whether the member has dropped this group's large state. Such a member has free memory again, but not
-    /// enough for this group.
+    /// Returns whether the member is assumed to have dropped this group's large state. Its node may report free memory
+    /// again, but does not have enough for this group.
     pub(crate) fn has_dropped(&self, replica: &Replica, number: ReplicaNumber) -> bool {
         self.is_large && is_not_applying(replica, number) && !self.builders.contains(&number)
     }
@@ -294,7 +301,8 @@ impl StateHolders {
     }
 }
 
-/// Returns whether the member `number` has reported to `leader` that its machine does not apply entries.
+/// Returns whether the member `number` has reported to `leader` that its machine does not apply entries. `sticky_ticks`
+/// is `None` until a member has reported anything.
 fn is_not_applying(leader: &Replica, number: ReplicaNumber) -> bool {
     number != leader.number()
         && leader
@@ -341,8 +349,8 @@ pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardCo
     } else if context.memory.is_exhausted() {
         unload_largest(groups, context, usage);
     }
-    // Resume all groups, because leaders may apply again once memory is below the critical mark. Followers that must
-    // still wait will pause again.
+    // Memory has fallen below the exhausted or the critical mark, so resume all groups. Those that must still wait will
+    // pause again.
     if is_relieved || (was_critical && !context.memory.is_above(MEMORY_CRITICAL_PERCENT)) {
         groups
             .values_mut()
@@ -357,10 +365,10 @@ pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardCo
 }
 
 /// Reports this shard's largest states to the other shards. From these reports, each shard computes which shard should
-/// drop a state. If that is this shard, drops its largest eligible state.
+/// drop a state. If this shard is chosen, it drops the largest state among its paused replicas.
 ///
-/// A state is dropped only after a delay of `UNLOAD_TICKS`. The delay lets memory that another shard has just freed
-/// show in the measurement first.
+/// A state is dropped only after a delay of `UNLOAD_TICKS`. Another shard may just have freed memory, and the delay
+/// lets that show in the measurement.
 fn unload_largest<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -412,8 +420,8 @@ fn broadcast_largest<S: Environment>(context: &mut ShardContext<S>, largest: Lar
 
 /// Updates which members hold the group's state, and triggers a new checkpoint if the state has shrunk.
 ///
-/// Without the new checkpoint, a restart would need enough memory for the old state. And a member with too little
-/// memory for the old state would never be offered the smaller one.
+/// Without the new checkpoint, a restart would have to load the old, larger state. A member that lacks the memory for
+/// the old state would also never be offered the smaller state.
 fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
     group.classify_state_size(&context.memory);
     if let Some(leader) = group.as_leader() {
@@ -421,6 +429,7 @@ fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, u
         holders.update(&leader.replica, |it| kept.is_rebuilding(it, context.now_ns));
         context.memory.has_too_few_holders |= leader.state.holders.are_too_few();
     }
+    // A member that does not apply may be waiting for a smaller state. Any shrinkage is then worth a checkpoint.
     let is_awaited = group.is_leading()
         && group
             .replica
@@ -444,10 +453,10 @@ fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, u
 }
 
 impl Group {
-    /// Returns whether this replica must pause while memory is exhausted.
+    /// Returns whether this replica would have to pause if memory were exhausted. The caller checks whether it is.
     ///
-    /// A leader continues up to the critical mark, because some replica must serve the deletions that free memory. So
-    /// does a new leader that is still loading its state.
+    /// A leader continues up to the critical mark, because some replica must serve the deletions that free memory. This
+    /// includes a new leader that is still loading its state.
     pub(crate) fn must_wait_for_memory(&self, memory: &MemoryMonitor) -> bool {
         self.id() != GroupId::SYSTEM
             && (!self.is_leading() || memory.is_above(MEMORY_CRITICAL_PERCENT))
@@ -462,6 +471,7 @@ impl Group {
         self.resume_applying(context);
     }
 
+    /// On a leader, updates `StateHolders::is_large`.
     fn classify_state_size(&mut self, memory: &MemoryMonitor) {
         let is_large = self.is_leading()
             && memory

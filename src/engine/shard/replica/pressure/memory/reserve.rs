@@ -1,12 +1,14 @@
-//! Computes the memory that a node keeps free for the timers of its state machines, and for the caches of its logs.
+//! Computes the *reserve*: the memory that a node keeps free for the timers of its state machines, and for the caches
+//! of its logs.
 //!
-//! A command that needs too much memory is refused. A timer cannot be refused, and it may need much memory, for example
-//! when a lease with a million keys expires. So a machine can request a reserve. The reserve counts as used when the
-//! node decides whether its memory is full, so the node stops growing while that much memory is still free.
+//! The reserve counts as used when the node decides whether its memory is full. So states stop growing while the
+//! reserve is still free. It has two parts:
 //!
-//! A node whose memory is exhausted shrinks the caches of its logs before it drops any state. That frees memory for the
-//! buffers of a checkpoint. If states then grew into the freed memory, there would be nothing to free the next time. So
-//! the memory that the caches gave up is added to the reserve.
+//! * **Timers.** A command that needs too much memory is refused, but a timer cannot be refused. A timer may need much
+//!   memory, for example when a lease with a million keys expires. So a machine can request a reserve.
+//! * **Caches.** When memory is exhausted, the node shrinks the caches of its logs, which frees memory for the buffers
+//!   of a checkpoint. If states then grew into that memory, there would be nothing to free the next time. So the memory
+//!   that the caches gave up is added to the reserve.
 
 use crate::limits::{MemoryMark, RESERVE_TICKS, SHRINK_TICKS};
 use crate::shard::replica::{Group, Groups};
@@ -20,10 +22,12 @@ const SHARD_BYTES_MAX: u64 = 1 << 48;
 
 #[derive(Debug, Default)]
 pub(super) struct MemoryReserve {
-    /// The groups whose machines request a reserve. Only these groups are polled at the short interval.
+    /// The groups whose machines request a reserve. These groups are polled every `RESERVE_TICKS`. All groups are
+    /// scanned every `SHRINK_TICKS`, which is much longer.
     groups: BTreeSet<GroupId>,
     /// The memory that the log used before its cache was shrunk. `None` unless the cache is being kept small.
     log_bytes: Option<u64>,
+    /// This shard's share of the reserve.
     shard_bytes: u64,
     node_bytes: u64,
 }
@@ -34,14 +38,16 @@ impl MemoryReserve {
         self.node_bytes
     }
 
-    /// Starts to poll a new machine at once if it requests a reserve. Otherwise a fast writer could fill the node's
-    /// memory before the next scan of all groups.
+    /// Adds the group to `groups` at once if its new machine requests a reserve. Otherwise a fast writer could fill the
+    /// node's memory before the next scan of all groups.
     pub(super) fn on_new_machine(&mut self, group: &Group) {
         if requested_bytes(group).is_some() {
             self.groups.insert(group.id());
         }
     }
 
+    /// Recomputes this shard's share of the reserve. Keeps the log's cache small from the time that memory is exhausted
+    /// until it is no longer full.
     pub(super) fn on_tick(
         &mut self,
         tick: u64,
@@ -72,6 +78,7 @@ impl MemoryReserve {
             let bytes = requested
                 .fold(cache_bytes, u64::saturating_add)
                 .min(SHARD_BYTES_MAX);
+            // Replace this shard's old share by the new share, and get the sum over all shards.
             self.node_bytes = log
                 .disk()
                 .reserve_memory(std::mem::replace(&mut self.shard_bytes, bytes), bytes);
@@ -79,6 +86,7 @@ impl MemoryReserve {
     }
 }
 
+/// Returns the reserve that the group's machine requests, if any.
 fn requested_bytes(group: &Group) -> Option<u64> {
     group.machine.host.fullness()?.reserve_bytes
 }

@@ -3,15 +3,15 @@
 //! An *unloaded* replica still votes and stores entries, but applies nothing. Its group can still be moved or deleted,
 //! and the other groups of the node can use the memory.
 //!
-//! ```text
-//!   memory is exhausted, or the state does not fit at startup or when received from the leader
-//!       └──> unloaded ─┬─ enough memory is free ────> reads its own checkpoint
-//!                      └─ the leader's state fits ──> receives that state
-//! ```
+//! A replica is unloaded when the node's memory is exhausted, or when its state does not fit at startup or on arrival
+//! from the leader. It gets a state again in one of two ways:
+//!
+//! * It reads its own checkpoint, once enough memory is free.
+//! * It receives a state that the leader offers, if that state fits.
 //!
 //! The memory that a state needs is known only after decoding it, because small keys take many times their encoded
-//! size. So a replica tries to load the state, and gives up if memory becomes exhausted. It tries again only with
-//! clearly more free memory per encoded byte, or after a growing backoff.
+//! size. So a replica tries to load the state, and gives up if memory becomes exhausted. It tries again after a backoff
+//! that grows with each attempt, or sooner if clearly more memory is free relative to the state's encoded size.
 
 use crate::codes::Code;
 use crate::limits::RELOAD_PAUSE_NS;
@@ -28,18 +28,22 @@ use margay_types::Index;
 /// Tracks a replica's attempts to load a state that it has dropped.
 #[derive(Debug, Default)]
 pub(crate) struct ReloadState {
-    /// Present from the first attempt, or from when the state is dropped, until the replica has caught up again.
+    /// Set when the state is dropped, or at the first attempt to load a state. Cleared once the replica has caught up
+    /// again.
     attempts: Option<Box<ReloadAttempts>>,
 }
 
 impl ReloadState {
+    /// Returns whether the replica has dropped its state or tried to load one, and has not caught up since.
     pub(crate) fn has_begun(&self) -> bool {
         self.attempts.is_some()
     }
 
-    /// Records an attempt to load a state that was sent to this replica. Called when that state proved too large. Also
-    /// called when it was installed, because it may still prove too large afterwards. A transfer that ends for another
-    /// reason says nothing about memory, and is not recorded.
+    /// Records an attempt to load a state that was sent to this replica. `free_bytes` is the memory that was free for
+    /// it, or `u64::MAX` if there is no limit.
+    ///
+    /// Called when the state proved too large. Also called when it was installed, because it may still prove too large
+    /// afterwards. A transfer that ends for another reason says nothing about memory, and is not recorded.
     pub(crate) fn on_offer_tried(&mut self, state_bytes: u64, free_bytes: u64, at_ns: u64) {
         if free_bytes < u64::MAX {
             LoadAttempt::new(state_bytes, free_bytes, at_ns)
@@ -96,8 +100,8 @@ impl Group {
         matches!(self.machine.state, MachineState::Unloaded(_))
     }
 
-    /// Drops the machine to free its memory, without logging a notice. Does nothing and returns `false` while entries
-    /// are being read for the machine.
+    /// Drops the machine to free its memory, and returns `true`. Does nothing and returns `false` while log entries are
+    /// being read from disk for the machine. Reporting the event is left to the caller.
     pub(crate) fn unload<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         if self.is_loading() {
             return false;
@@ -122,6 +126,7 @@ impl Group {
         self.mark_ready(context);
     }
 
+    /// Replaces the machine with `host`, a placeholder that has no state, and stops serving.
     fn drop_machine<S: Environment>(&mut self, context: &mut ShardContext<S>, host: Host) {
         let stopped = host.stopped().cloned().expect("it has no machine");
         // A checkpoint in progress shares data with the state, and would keep that data in memory.
@@ -138,7 +143,7 @@ impl Group {
         self.schedule_visit(context);
     }
 
-    /// Returns whether a state that the leader offers is likely enough to fit to be worth its transfer.
+    /// Returns whether a state that the leader offers may fit into memory, so that its transfer is worthwhile.
     pub(crate) fn may_offered_state_fit<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -152,7 +157,7 @@ impl Group {
         )
     }
 
-    /// Returns whether the replica's own checkpoint is being read, or is likely enough to fit to be worth reading.
+    /// Returns whether the replica's own checkpoint may fit into memory, or is already being read.
     pub(crate) fn may_own_state_fit<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (attempt, before) = (
             self.new_attempt(context, self.state_bytes_at_checkpoint()),
@@ -162,8 +167,8 @@ impl Group {
             || attempt.is_worth_trying(before.and_then(|it| it.own))
     }
 
-    /// Postpones reading the replica's own checkpoint. Called after such a read, and when a read would interfere with
-    /// receiving a needed state from another member.
+    /// Postpones the next read of the replica's own checkpoint. Called after each such read. Also called when another
+    /// member offers a state that will replace this replica's log, so that a read does not interfere with the transfer.
     pub(crate) fn delay_reload<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(attempts) = &mut self.reload_state.attempts {
             attempts.retry_ns = context.now_ns + RELOAD_PAUSE_NS;
@@ -182,6 +187,8 @@ impl Group {
         )
     }
 
+    /// Starts to load the replica's own checkpoint, if a retry is due and the state may fit. A replica without a
+    /// checkpoint gets the group's initial state instead.
     fn reload<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let attempt = self.new_attempt(context, self.state_bytes_at_checkpoint());
         let is_writing = self.is_writing_checkpoint();
@@ -248,8 +255,8 @@ impl Group {
         }
     }
 
-    /// Installs a machine that was restored from the replica's own checkpoint. Does nothing if `base` is `None`, or if
-    /// that machine has stopped.
+    /// Installs a machine to replay the log from. `base` has the machine (in its `Host`), and the Raft configuration at
+    /// that state with its index. Does nothing if `base` is `None`, or if that machine has stopped.
     pub(crate) fn load_host<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -258,8 +265,8 @@ impl Group {
         let Some((host, configuration)) = base.filter(|(host, _)| host.stopped().is_none()) else {
             return;
         };
-        // A state may refer to old log entries (its *live set*). If startup did not decode the checkpoint, that set is
-        // not known yet.
+        // A state may refer to old log entries, its *live set*. Record that set now, because it is still unknown if
+        // startup did not decode the checkpoint.
         self.on_live_set_found(context, Some(host.live().cloned().unwrap_or_default()));
         self.replace_host(context, host, configuration);
         self.resume_log_time(context);

@@ -1,8 +1,8 @@
 //! Takes one replica through the preparations for *repacking*: dropping its state machine and building it again from a
 //! checkpoint, to defragment memory.
 //!
-//! The replica needs a recent checkpoint, must verify that the checkpoint can be read, and needs its leader's consent.
-//! A leader lets its followers repack first, and then hands leadership over, so that it can repack as a follower.
+//! The replica takes a recent checkpoint, verifies that the checkpoint can be read, and then asks its leader for
+//! consent. A leader lets its followers repack first. It then hands leadership over, and repacks as a follower.
 
 use crate::limits::{REPACK_TIMEOUT_NS, STREAM_REPEAT_NS};
 use crate::shard::parts::Environment;
@@ -20,22 +20,25 @@ const FOLLOWERS_FIRST_NS: u64 = 1_000_000_000;
 /// The result of verifying a checkpoint. The cell is empty while the read is in flight.
 type VerifyResult = Rc<OnceCell<Result<(), StorageError>>>;
 
+/// The progress of one replica's preparations.
 #[derive(Debug)]
 pub(super) struct RepackAttempt {
     group: GroupId,
-    /// The lowest acceptable index of the checkpoint. Replaying the log after an older checkpoint would fragment memory
-    /// in the same way again.
+    /// The lowest acceptable index of the checkpoint. With an older checkpoint, the replica would have to replay the
+    /// entries that fragmented its memory.
     checkpoint_min: Index,
+    /// The index of the checkpoint whose verification was last started, and the result.
     verified: Option<(Index, VerifyResult)>,
     /// When the attempt last made progress. The attempt is abandoned `REPACK_TIMEOUT_NS` later.
     progress_ns: u64,
     /// Until this time, a leader waits so that its followers can repack first.
     yields_until_ns: u64,
-    /// The time until which the leader's consent is valid. The leader keeps other members from repacking for longer
-    /// than that.
+    /// The time at which the leader's consent expires. Until then, and somewhat longer, the leader lets no other member
+    /// repack.
     admitted_until_ns: u64,
 }
 
+/// What the caller of `RepackAttempt::step` must do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RepackAction {
     Wait,
@@ -65,6 +68,8 @@ impl RepackAttempt {
         self.checkpoint_min
     }
 
+    /// Handles a message about repacking. A leader gets `Asks` from a follower that wants consent. A follower gets
+    /// `Admitted` (consent, with the time of its request) or `Later` from its leader.
     pub(super) fn on_message(&mut self, message: Repack, now_ns: u64) {
         match message {
             Repack::Asks(_) => self.yields_until_ns = now_ns + FOLLOWERS_FIRST_NS,
@@ -76,6 +81,7 @@ impl RepackAttempt {
         }
     }
 
+    /// Advances the preparations as far as possible. Called repeatedly while it returns `Wait`.
     pub(super) fn step<S: Environment>(
         &mut self,
         group: &mut Group,
@@ -88,8 +94,8 @@ impl RepackAttempt {
         {
             return RepackAction::Skip;
         }
-        // Repacking resets the machine to the checkpoint, but keeps the applied configuration. So the checkpoint must
-        // already include that configuration.
+        // Repacking resets the machine to the checkpoint, but does not reset the last applied Raft configuration. So
+        // the checkpoint must already include that configuration.
         self.checkpoint_min = self
             .checkpoint_min
             .max(group.machine.applied_configuration.0);
@@ -115,7 +121,8 @@ impl RepackAttempt {
     }
 
     /// Starts to read the newest checkpoint from disk, unless that was done already, and returns the cell for the
-    /// result. Checking the hash is enough, because the checkpoint was test-decoded when it was written.
+    /// result. Reading checks the checkpoint's hash. Decoding is unnecessary, because the checkpoint was decoded as a
+    /// test when it was written.
     fn verify<S: Environment>(
         &mut self,
         group: &Group,
@@ -136,6 +143,8 @@ impl RepackAttempt {
         self.verified.as_ref().map(|it| Rc::clone(&it.1))
     }
 
+    /// Asks the leader for consent, and returns `Drop` once the replica has it. If this replica is the leader, it
+    /// decides for itself, and hands over leadership instead of dropping its machine.
     fn request_consent<S: Environment>(
         &mut self,
         group: &mut Group,
@@ -154,6 +163,7 @@ impl RepackAttempt {
                 return RepackAction::Drop;
             }
             Some(leader) => {
+                // `Repack` messages travel inside `KeptSays`, although they are not about kept entries.
                 group.send_kept(context, leader, &KeptSays::Repack(Repack::Asks(now_ns)))
             }
             None => {}

@@ -41,6 +41,8 @@ pub(super) fn decide<S: Environment>(
             .progress()
             .filter(|it| it.number != member && it.number != own)
     };
+    // Temporary obstacles: the leader is new, a leadership transfer or a backup (`hold`) is in progress, or another
+    // member is rebuilding its machine.
     if group.tenure.is_new(context.alarms.tick())
         || replica.is_transferring()
         || state.hold.is_active()
@@ -55,13 +57,14 @@ pub(super) fn decide<S: Environment>(
     };
     let is_ready =
         |it: &MemberProgress| is_up(it) && !it.is_fenced && !state.is_behind(it.match_index);
+    // Do not count on a member whose node is draining or leaving (*shedding*).
     let stays = |number: ReplicaNumber| {
         number != member
             && node_of(number).is_some_and(|node| !context.nodes.is_shedding(node))
             && (number == own || others().any(|it| it.number == number && is_ready(&it)))
     };
-    // If a reachable member does not apply, it may have failed to rebuild its machine. The next member would fail in
-    // the same way.
+    // A reachable member that does not apply entries may have failed to rebuild its machine. Refuse in that case,
+    // because `member` would fail in the same way.
     let are_all_applying =
         is_healthy(group, context) && others().filter(is_up).all(|it| it.applies);
     match are_all_applying && group.is_settled() && replica.is_true_of_quorum(stays) {
@@ -70,8 +73,8 @@ pub(super) fn decide<S: Environment>(
     }
 }
 
-/// Returns whether this replica's machine is running normally and could be built again. It could not if entries that it
-/// needs are known to be lost, or if the log has damaged segments.
+/// Returns whether this replica's machine is running normally, and can be built again. A rebuild is ruled out if needed
+/// entries are known to be lost, or if the log has damaged segments.
 pub(super) fn is_healthy<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
     group.machine.state.is_running()
         && !(group.is_set_aside()
@@ -82,8 +85,8 @@ pub(super) fn is_healthy<S: Environment>(group: &Group, context: &ShardContext<S
         && !context.log.has_damaged_segments()
 }
 
-/// Returns whether a quorum without this replica is connected. A member checks this itself, so that it does not take a
-/// checkpoint for a request that is bound to be refused.
+/// Returns whether the members that are connected to this replica form a quorum without it. A member checks this before
+/// it asks for consent, so that it does not take a checkpoint for a request that is bound to be refused.
 pub(super) fn has_quorum_without_self<S: Environment>(
     group: &Group,
     context: &ShardContext<S>,

@@ -2,7 +2,8 @@
 //! called *repacking*.
 //!
 //! After many deletions, the remaining values are scattered over pages that the allocator cannot release. The unused
-//! parts of those pages are called *holes*. When there are many holes, the shard repacks its states one after another:
+//! parts of those pages are called *holes*. When there are many holes, the shard starts a *pass*, in which it repacks
+//! its states one after another:
 //!
 //! ```text
 //!   take a checkpoint ─> verify it ─> get the leader's consent ─> drop the machine ─> build it ─> replay the log
@@ -12,8 +13,9 @@
 //! need repacking at the same time. A leader therefore consents to one member at a time. A leader hands leadership over
 //! before it repacks its own state.
 //!
-//! States share pages, so dropping one state may free no page. The thread that builds the state again is therefore
-//! allowed to allocate from the shard's holes, including those that the dropped state has just left.
+//! Several states can share a page, so dropping one state may free no page at all. The new machine is built on another
+//! thread. That thread is allowed to allocate from the shard's holes, so that it can reuse the memory of the dropped
+//! state.
 
 mod attempt;
 mod consent;
@@ -37,7 +39,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Repacker {
     fragmentation: Fragmentation,
     pass: Option<RepackPass>,
-    /// The groups that the last pass had to skip. The index is the oldest checkpoint from which the group may be built
+    /// The groups that the last pass had to skip, each with the lowest checkpoint index from which it may be built
     /// again.
     skipped: BTreeMap<GroupId, Index>,
 }
@@ -45,18 +47,22 @@ pub(crate) struct Repacker {
 /// One pass over the states of a shard.
 #[derive(Debug, Default)]
 struct RepackPass {
-    /// The groups that are still to be repacked, each with the index that it had applied when the holes were detected.
+    /// The groups that are still to be repacked, each with the lowest checkpoint index from which it may be built
+    /// again. That index starts as the group's applied index at the time when the holes were detected.
     waiting: BTreeMap<GroupId, Index>,
     attempt: Option<RepackAttempt>,
     skipped: BTreeMap<GroupId, Index>,
     /// The group whose machine was dropped, until it serves again.
     dropped: Option<GroupId>,
+    /// The number of states on this shard that were eligible for repacking when the pass began.
     state_count: usize,
 }
 
 impl Repacker {
-    /// Starts, continues or ends a pass. Called periodically. `may_begin` is false while the node is stopping, or has
-    /// no disk space for extra checkpoints.
+    /// Starts, continues or ends a pass. Called periodically.
+    ///
+    /// `may_begin` says whether a group may be repacked now. If it is false, the pass skips its groups. The caller
+    /// passes false while the node is stopping, or has no disk space for extra checkpoints.
     pub(crate) fn maintain<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -83,8 +89,8 @@ impl Repacker {
             return;
         }
         if (pass.attempt.is_some() || !pass.waiting.is_empty()) && !fragmentation::is_low(usage) {
-            // Loading a state takes some extra memory. Dropping a state is sure to free that much only if no other
-            // state shares its pages.
+            // Loading a state takes some extra memory. If memory is tight, repack only if this is the shard's only
+            // eligible state. Otherwise other states may share its pages, and dropping it may free too little.
             let has_memory = !context.memory.is_tight() || pass.state_count == 1;
             let may_begin = may_begin && has_memory && context.versions.rules() >= Rules::KEEPING;
             pass.advance(groups, context, builds, may_begin);
@@ -96,6 +102,8 @@ impl Repacker {
         }
     }
 
+    /// Starts a pass over all states, except tiny states and that of group 0 (the metadata group). If the last pass
+    /// skipped groups and the holes have not grown much since, retries only those groups.
     fn begin(&mut self, groups: &Groups, usage: MemoryUse) {
         let is_candidate = |it: &Group| {
             it.id() != GroupId::SYSTEM && !is_tiny(it.memory_bytes(), usage.limit_bytes)
@@ -114,7 +122,7 @@ impl Repacker {
         });
     }
 
-    /// Handles a member's request for consent on the leader, or the leader's response on the member.
+    /// Handles a message about consent. A leader gets a member's request, and a member gets the leader's response.
     pub(crate) fn on_message<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -129,6 +137,7 @@ impl Repacker {
                 consent::decide(group, context, envelope.from),
                 group.as_leader(),
             ) {
+                // Mark the member as rebuilding at once, so that no other member gets consent meanwhile.
                 (Consent::Given, Some(leader)) => {
                     leader
                         .state
@@ -137,8 +146,8 @@ impl Repacker {
                     Repack::Admitted(asked_ns)
                 }
                 (Consent::Later, _) => Repack::Later,
-                // A refusal is not sent. The member times out, as it does with a leader of an older release, which
-                // never responds.
+                // A refusal is not sent, so the member's attempt times out. Members must handle silence anyway, because
+                // a leader of an older release never responds.
                 (Consent::Given | Consent::Refused, _) => return,
             };
             group.send_kept(context, envelope.from, &KeptSays::Repack(answer));
@@ -168,6 +177,7 @@ impl Repacker {
 }
 
 impl RepackPass {
+    /// Advances the current attempt by one step, or starts an attempt for the next waiting group.
     fn advance<S: Environment>(
         &mut self,
         groups: &mut Groups,

@@ -64,8 +64,8 @@ macro_rules! codes {
                 }
             }
 
-            /// Returns the exit code of a process that stops because of this code, or `Done` if the code is only
-            /// reported.
+            /// Returns the exit code of a process that stops because of this code. It is `Done` (success) for a code
+            /// that does not make a process fail.
             #[must_use]
             pub const fn exit(self) -> Exit {
                 match self {
@@ -91,7 +91,8 @@ codes! {
     ShardPanicked = 106, Bug, "a shard panicked";
     /// A shard did not start because the first shard did not.
     ShardFailed = 107, Bug, "a shard failed";
-    /// A node of an earlier release could not register its I/O buffers with the kernel. Its writes are still correct.
+    /// A node could not register its I/O buffers with the kernel. Its writes are still correct. Only earlier releases
+    /// report this code.
     BuffersNotRegistered = 108, Done, "buffers are not registered";
     /// A shard did not finish its shutdown in time, and the node stopped waiting for it. Also reported when a stopping
     /// shard drops tasks that still wait for the disk.
@@ -101,8 +102,9 @@ codes! {
     DirectoryLocked = 110, DirectoryLocked, "the data directory is locked";
     /// The data directory has not been formatted, so it contains no node.
     NotFormatted = 111, Configuration, "the data directory is not formatted";
-    /// The data directory contains a file that Margay did not create. The node refuses to start only if the configured
-    /// path is the folder of a single log, rather than the data directory above it.
+    /// The data directory contains a file that does not belong there. This is only a warning, unless the file is a log
+    /// segment. Then the configured path is probably a log's folder inside the real data directory, and the node
+    /// refuses to start.
     ForeignFile = 112, DirectoryLocked, "a foreign file lies in the data directory";
     /// A later version of Margay wrote the data directory.
     NewerFormat = 113, Configuration, "the data directory has a newer format";
@@ -140,13 +142,13 @@ codes! {
     /// The command line has an unknown argument, lacks a required argument, or has options that exclude each other.
     Misused = 129, Usage, "the command line is not valid";
 
-    /// The node has left its cluster, or was removed, replaced or given up as lost. It no longer runs with this data
+    /// The node has left its cluster, or was removed, replaced or declared lost. It can no longer run with this data
     /// directory.
     NodeGone = 130, DirectoryLocked, "the node belongs to its cluster no more";
     /// The node has handed over all its replicas and left the cluster, so its process exits.
     NodeLeft = 131, Done, "the node has left its cluster";
-    /// A subcommand timed out while it waited for a node to hand over its leaderships or replicas. The node continues
-    /// to do so.
+    /// A subcommand timed out while it waited for a node to hand over its leaderships or replicas. The handover
+    /// continues.
     NodeNotDone = 132, ConditionFalse, "the node is not done yet";
     /// A shard of the node is still reading its log, so the node is not ready.
     NodeRecovering = 133, Done, "the node still reads its log";
@@ -194,7 +196,8 @@ codes! {
     NotFormed = 154, Refused, "the node belongs to no cluster";
     /// A command that cannot be undone was not confirmed with `--yes`.
     Unconfirmed = 155, Usage, "this cannot be taken back, and was not confirmed";
-    /// A read token (`--at-least`) is truncated, or refers to a state that this cluster does not have.
+    /// A read token (`--at-least`), which names the oldest state that a read may see, is truncated or names a state
+    /// that this cluster does not have.
     TokenRefused = 156, Refused, "the token is refused";
     /// The node from which the user wants to read has no replica of the group.
     NoReplica = 157, Refused, "the node has no replica of the group";
@@ -228,7 +231,7 @@ codes! {
 
     /// An environment variable overrides a setting of the configuration file with a different value.
     FileOverridden = 190, Done, "a variable overrides the file";
-    /// The shards have less processor time than they need, or helper threads are confined to their cores.
+    /// The shards have less processor time than they need, or helper threads can only run on the shards' cores.
     CoresCrowded = 191, Done, "the cores are crowded";
     /// Notifications cannot be sent to the service manager.
     ManagerNotNotified = 192, Done, "the service manager cannot be told";
@@ -240,7 +243,7 @@ codes! {
     DiskTooSmall = 195, LogDeviceFailed, "the disk is too small for the logs";
     /// The node runs fewer shards than it has cores, because disk space or the limit of open files is too low for more.
     FewerShards = 196, Done, "the node takes fewer shards than cores";
-    /// The value of a setting is valid, but is often written with a different meaning in mind.
+    /// The value of a setting is valid, but probably does not mean what the operator intended.
     DoubtfulValue = 197, Done, "a value may not mean what it seems to";
     /// `shards.poll_us` is set, but polling is off because the shards have no dedicated cores.
     PollingOff = 198, Done, "the shards do not poll";
@@ -249,7 +252,7 @@ codes! {
 
     /// A durable write to the log failed. Nothing in that write was acknowledged.
     LogDeviceFailed = 201, LogDeviceFailed, "the log device failed";
-    /// A replica computed a different result from the same entries than most other replicas.
+    /// A replica applied the same entries as the other replicas, but its result differs from that of most of them.
     ReplicaDiverged = 202, ReplicaDiverged, "a replica diverged";
     /// The data directory was deleted, moved or unmounted while the node ran.
     DirectoryGone = 203, LogDeviceFailed, "the data directory is gone";
@@ -262,18 +265,18 @@ codes! {
     GroupRecovered = 206, Done, "a group continues with one replica";
     /// A background check found damaged data in a log. The replicas still have the data in memory, and write it again.
     DamageFound = 207, Done, "data on the disk was damaged";
-    /// The machine of a replica had stopped, and its state was replaced by that of another replica. No operator has
-    /// acknowledged this yet.
+    /// The machine of a replica had stopped, and its state was replaced by that of another replica. The code is
+    /// reported until an operator acknowledges it.
     StateReplaced = 208, Done, "a stopped replica was refilled";
-    /// A replica deleted entries that may have been committed. Another member may have acknowledged them, and then
-    /// forgotten that.
+    /// A replica deleted entries that may have been committed, because another member may have acknowledged those
+    /// entries and then lost them.
     CommandsMayBeLost = 209, Done, "answered commands may be lost";
     /// A replica has damaged records, or this binary cannot run it. The replica does not take part in its group.
     DamagedReplica = 210, Done, "a replica is damaged";
     /// The machine of a group cannot apply an entry. The replica applies no more entries.
     StoppedMachine = 211, Done, "the machine of a group stopped";
     /// The disk of the log is almost full, or the log cannot free its oldest segment file. The command line also uses
-    /// this code for a `NoSpace` refusal, which can be caused by full memory.
+    /// this code when a request is refused with `NoSpace`, even if the cause is a lack of memory.
     LittleSpace = 212, NotReached, "little space for the log";
     /// According to group 0, this node has a replica that none of the node's logs contains.
     LostReplica = 213, Done, "a replica is lost";
@@ -287,23 +290,25 @@ codes! {
     MemberBehind = 217, Done, "a member is behind";
     /// A node is stopping. Other members take over the leadership of its groups.
     NodeStopping = 218, Done, "a node is stopping";
-    /// A node is receiving a new replica of a group. The replica does not vote yet.
+    /// A new replica is joining a group, usually to replace a damaged or lost one. The membership change is not
+    /// finished yet.
     ReplicaReplaced = 219, Done, "a replica is being replaced";
 
     /// Two nodes have different groups with the same id, because group 0 lost entries.
     OtherGroup = 220, Done, "two groups have the same number";
     /// Group 0 does not know the group of a replica. The replica stays on disk, but is inactive.
     UnknownReplica = 221, Done, "a replica is set aside";
-    /// Group 0 lost entries that this node had already carried out. The node does not create new groups.
+    /// Group 0 lost entries on which this node had already acted. The node does not create new groups.
     OtherHistory = 222, Done, "group 0 has another history";
     /// A keyspace was deleted, and its replicas on this node were removed.
     GroupsDeleted = 223, Done, "groups were deleted";
-    /// A forced recovery continued a group from a log that lacks some entries of this replica. The replica is kept
-    /// until an operator drops it.
+    /// This replica has entries that its group lost when an operator forced it to continue from another replica. The
+    /// replica is kept until an operator drops it.
     EntriesSetAside = 224, Done, "a replica has entries that its group lost";
     /// Two replicas of a group were recovered by force independently of each other, so the group has forked.
     GroupForked = 225, Done, "a group was recovered twice";
-    /// The node's disk was rolled back, but a replica on it keeps voting, because its group has no quorum without it.
+    /// The node's disk was rolled back to an older copy. A replica on it still votes, because the group would otherwise
+    /// have no quorum.
     OlderDiskInUse = 226, Done, "a group goes on with an older disk";
     /// The machine states of a shard are almost as large as the free disk space, so their next checkpoints (snapshots)
     /// may not fit.
@@ -329,7 +334,7 @@ codes! {
     LeaderAgain = 246, Done, "a leader is known again";
     /// The voters or learners of groups have changed.
     MembersChanged = 247, Done, "the members have changed";
-    /// Groups have activated newer rules (the cluster version), or a newer version of their machine.
+    /// Groups have activated a newer cluster version (called the rules), or a newer version of their machine.
     VersionsRaised = 248, Done, "newer versions are in force";
     /// A bootstrap has made this node part of a cluster.
     ClusterFormed = 249, Done, "the cluster is formed";
@@ -343,8 +348,8 @@ codes! {
     KeyspaceFull = 253, Done, "a keyspace is nearly full, or full";
     /// A node uses most of its memory.
     LittleMemory = 254, Done, "memory is getting short";
-    /// The memory of a node is nearly used up. A group refuses commands that grow its state if this node leads it, or
-    /// if its members with free memory are no quorum.
+    /// The memory of a node is nearly used up. A group refuses commands that grow its state unless its leader and a
+    /// quorum of its members have free memory.
     MemoryFull = 255, Done, "the memory is full";
     /// The machine of a replica is not loaded, because the node lacks the memory for its state.
     StateDoesNotFit = 256, Done, "a state does not fit into memory";
@@ -355,8 +360,8 @@ codes! {
     /// The code of a query has panicked.
     QueryPanicked = 259, Done, "a query panicked";
 
-    /// A door or gateway would be open to other hosts without authentication, and `--insecure` was not given. Also used
-    /// when the door of `margay dev` would let other hosts bypass TLS.
+    /// A door (etcd proxy) or gateway (JSON proxy) would be open to other hosts without authentication, and
+    /// `--insecure` was not given. Also used when the door of `margay dev` would let other hosts bypass TLS.
     DoorExposed = 260, Configuration, "the door would be open to the network";
     /// The address of a door or gateway is in use, or this host does not have it.
     DoorNotListening = 261, Configuration, "the door cannot listen on its address";
@@ -368,7 +373,8 @@ codes! {
     DoorDown = 264, Done, "the node's door or gateway is down";
     /// The doors that the nodes of a cluster run are configured for different keyspaces.
     DoorsDisagree = 265, Done, "the doors serve different stores";
-    /// A node is healthy, but its settings or the endpoints of a command do not match its cluster.
+    /// A node is healthy, but one of its settings does not match its cluster. Also used when the endpoints given to a
+    /// command do not match the cluster.
     ClusterMismatch = 266, Done, "a setting or an endpoint does not fit the cluster";
 
     /// A TLS file (certificate, key or authorities) cannot be read, or does not match the other files.
@@ -404,13 +410,15 @@ codes! {
     /// The loss of one zone would leave some groups without a quorum, because too many of their voters are in that
     /// zone.
     ZoneStopsGroups = 370, Done, "the loss of one zone would stop groups";
-    /// A node is running but still drained, perhaps because an operator forgot to undrain it.
+    /// A node is running but still drained (told to give up its leaderships), perhaps because an operator forgot to
+    /// undrain it.
     DrainForgotten = 371, Done, "a node is drained";
     /// A subcommand would give up a data directory that may hold the only copy of acknowledged writes.
     WouldLoseWrites = 372, Refused, "this could lose acknowledged writes";
     /// A subcommand would put more state on a node than fits into the node's memory or disk.
     WouldNotFit = 373, Refused, "there is no room for that";
-    /// Groups have fewer than three voters, although the cluster has enough nodes for more.
+    /// The loss of one node would stop some groups. They have fewer than three voters, although the cluster has enough
+    /// nodes for more.
     NodeStopsGroups = 374, Done, "the loss of one node would stop groups";
 
     /// A program connected that does not speak Margay's protocol.
@@ -439,7 +447,7 @@ codes! {
     FrameUnfinished = 412, Done, "a frame did not end";
     /// A peer does not read from its connection, although its host still responds.
     PeerDoesNotRead = 413, Done, "a peer does not read";
-    /// A second process that runs on a copy of a peer's data directory was refused.
+    /// A connection was refused because it came from a second process that runs on a copy of a peer's data directory.
     TwinRefused = 414, Done, "a copy of a node is refused";
     /// This process runs on a copy of a node's data directory, or on the old directory of a node that was moved.
     NodeIsTwin = 415, DirectoryLocked, "another process is this node";

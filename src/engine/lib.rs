@@ -1,15 +1,20 @@
 //! The engine of Margay: the Raft replicas that run on one core, and the log on disk that they share.
 //!
-//! A node runs one *shard* on each core that it uses. `shard` runs the replicas of such a shard, and `storage` is its
-//! log. `admin` is the state machine of group 0, the Raft group that stores the cluster's metadata. `codes` has the
-//! codes of messages for operators, and `limits` has limits and intervals.
+//! A node runs one *shard* (a thread with its own replicas and log) on each core that it uses. The modules are:
+//!
+//! * `shard`: runs the replicas of one shard.
+//! * `storage`: the log of one shard.
+//! * `admin`: the state machine of the Raft group that stores the cluster's metadata.
+//! * `codes`: the codes and explanations of messages for operators.
+//! * `limits`: fixed limits and intervals.
 //!
 //! Invariants:
 //!
-//! * The engine does not call Linux. It gets a disk, a clock and an outbox (for sending to the network) through
-//!   [`shard::Environment`]. `margay-node` supplies the real implementations, and `margay-simulation` virtual ones.
+//! * The engine does no I/O of its own. It gets a disk, a clock and an outbox (for sending to the network) through
+//!   [`shard::Environment`]. `margay-node` supplies the real implementations, and `margay-simulation` supplies
+//!   simulated ones.
 //! * Each replica and each log belongs to exactly one shard.
-//! * A shard never blocks. The result of a disk operation reaches it later, as an input.
+//! * A running shard does not wait for the disk. It starts an operation, and receives the result later as an input.
 //!
 //! This crate is a part of the server. Applications use the crate `margay`.
 

@@ -1,8 +1,8 @@
 //! Defines the server's fixed limits, and asserts the relations that must hold between them.
 //!
-//! Every queue, batch, window, table and cache that outlives a turn has a limit, so that overload cannot exhaust a
-//! node. The comment of such a limit usually says what happens when it is reached, and names a test that shows it.
-//! Names such as `Overloaded` are the refusals (error responses) of `margay_wire`.
+//! Queues, batches, windows, tables and caches have limits, so that overload cannot exhaust a node. The comment of a
+//! limit usually says what happens when the limit is reached, and names a test that shows this. Names such as
+//! `Overloaded` are the refusals (error responses) of `margay_wire`.
 //!
 //! The comments use these terms:
 //!
@@ -11,17 +11,18 @@
 //! * A log consists of *segment* files. A segment holds *batches* of records, and each batch is one durable write.
 //!   *Spares* are empty segments that are prepared in advance.
 //! * A *machine* is a state machine, and a *checkpoint* is a snapshot of its state.
+//! * A *hard state* is a record with a replica's term and vote.
 //! * *Group 0* is the Raft group that stores the cluster's metadata. A *keyspace* is a named set of other groups.
 //!
-//! Some limits that concern only one component are defined there:
+//! Some components define their own limits:
 //!
 //! * `margay_node::runtime::limits` — sockets, mailboxes and threads.
-//! * `margay_machine::Limits` — sessions and their outputs; each group has its own.
-//! * `margay_raft` and `margay_wire` — members and nodes, next to their formats.
+//! * `margay_machine::Limits` — the sessions of one group, and their outputs.
+//! * `margay_raft` and `margay_wire` — members and nodes.
 //! * `admin::system` — the names and options of all keyspaces.
 //!
-//! Two things have no limit. An application's own machine must limit its state itself, as the built-in `map` does. And
-//! with the client's `epoll` driver, one thread can open any number of queries and sessions.
+//! Margay does not limit the state of an application's own machine; that machine must do so, as the built-in `map`
+//! does. Nor does it limit the queries and sessions that one thread opens with the client's `epoll` driver.
 //!
 //! Numbers that affect the file format (`*_BYTES_MAX` of batches, directories and records) must not change: a smaller
 //! number would reject data that an earlier version wrote. The other numbers may be tuned, as long as the assertions
@@ -70,16 +71,15 @@ const _: () = assert!(
 pub const BATCH_BYTES_MAX: usize = 2 * MIB;
 /// Maximum size of a batch's directory (the list of its records). A batch is closed when its directory is full.
 pub const DIRECTORY_BYTES_MAX: usize = 32 * KIB;
-/// Number of head records that are added to one batch; the remaining ones go into later batches. A log with very many
-/// groups adds more per batch.
+/// Lower bound on a batch's quota of head records. The quota is larger in a log with very many groups. Head records
+/// beyond the quota go into later batches.
 ///
 /// A *head record* holds the term, vote and log position of one group. It is repeated in each segment.
 pub const HEADS_PER_BATCH_MIN: usize = 64;
-/// Maximum number of batches that one witness can report. A *witness* is a record that lists earlier batches as
-/// durable.
+/// Maximum number of batches that one witness can list. A *witness* is a record that lists earlier batches as durable.
 ///
-/// The number allows for the maximum of writes in flight, plus one batch that holds only a witness. Recovery assumes
-/// that a crash can affect this many batches, however many writes in flight are configured.
+/// The number covers `WRITES_IN_FLIGHT_MAX` batches, plus one batch that holds only a witness. Recovery assumes that a
+/// crash can affect this many batches, even if fewer writes in flight are configured.
 pub const WITNESSED_BATCHES_MAX: usize = WRITES_IN_FLIGHT_MAX + 1;
 /// When the log has been idle for this long after a durable batch, it writes a witness for that batch.
 pub const WITNESS_IDLE_MS: u64 = 5;
@@ -110,9 +110,9 @@ const _: () = assert!(
     BATCH_RETAINED_BYTES + (WITNESSED_BATCHES_MAX + 2) * BATCH_BYTES_MAX <= BATCH_POOL_BYTES,
     "writes in flight, a waiting batch and an open one need memory beside what is kept"
 );
-/// Number of small records per group for which batch memory is reserved, because elections write records without
-/// checking for free memory. Each of several consecutive elections writes a hard state (term and vote), and the last
-/// election also writes a truncation and a no-op entry.
+/// Number of small records per group for which batch memory is reserved. Elections need this reserve, because they
+/// write records without checking for free memory. The number covers a hard state for each of several consecutive
+/// elections, plus a truncation and a no-op entry for the last election.
 /// Test: `memory_for_elections_of_all_groups_is_kept_back`.
 pub const RESERVED_RECORDS_PER_GROUP: usize = 8;
 
@@ -138,31 +138,31 @@ const _: () = assert!(
 pub const SEGMENTS_MAX: usize = 4096;
 /// Default number of spare segments that a log keeps ready, in addition to `RESERVE_SEGMENTS`.
 pub const SPARE_SEGMENTS: usize = 2;
-/// Number of spare segments that are held in reserve for a full disk. The reserve is for hard states, head records,
-/// restarts, and records that free space, such as checkpoints.
+/// Number of spare segments that are held in reserve for a full disk. The reserve is for hard states, head records, the
+/// writes of a restart, and records that free space, such as checkpoints.
 ///
 /// To free the oldest segment, every group with data in it must write a checkpoint. These checkpoints must fit into the
 /// reserve and the rest of the current segment. Otherwise the node waits for free space.
 /// Test: `the_reserve_is_for_upkeep_even_while_it_is_written_to`.
 pub const RESERVE_SEGMENTS: usize = 1;
-/// The head records of all groups may take at most `1 / HEAD_SHARE` of a segment. This limits the number of groups in a
-/// log: at the limit, no more groups are created.
+/// The head records of all groups may take at most `1 / HEAD_DIVISOR` of a segment. This limits the number of groups in
+/// a log: at the limit, no more groups are created.
 /// Test: `groups_that_the_log_cannot_take_are_refused`.
 pub const HEAD_DIVISOR: u64 = 16;
-/// On a full disk, checkpoints leave `1 / LAST_SEGMENT_RESERVE_SHARE` of the last available segment free. Hard states
-/// and restarts can still be written there while the checkpoint waits for space.
+/// On a full disk, checkpoints leave `1 / LAST_SEGMENT_RESERVE_DIVISOR` of the last available segment free. While a
+/// checkpoint waits for space, the log can then still write hard states, and the node can still restart.
 /// Test: `a_checkpoint_that_is_larger_than_the_reserve_leaves_room_for_promises`.
 pub const LAST_SEGMENT_RESERVE_DIVISOR: u64 = 8;
 /// Maximum number of items in the in-memory index of a log. At the limit, the log behaves as on a full disk.
 ///
-/// Each batch has one item for each group that has entries in it. An item takes 16 bytes, and twice that during
-/// startup, so a log at this limit starts with less than 2 GiB.
+/// The index has one item for each pair of a batch and a group with entries in that batch. An item takes 16 bytes, or
+/// 32 during startup, so a full index needs less than 2 GiB.
 /// Test: `a_full_index_passes_the_marks_as_a_full_disk_does`.
 pub const INDEX_ITEMS_MAX: usize = 48 * MIB;
-/// Leaders refuse ordinary commands while `1 / INDEX_SOFT_SHARE` or less of the log's index is free.
+/// Leaders refuse ordinary commands while `1 / INDEX_SOFT_DIVISOR` or less of the log's index is free.
 pub const INDEX_SOFT_DIVISOR: usize = 16;
-/// Maximum number of logs that the manifest (identity file) of a node can list. These are the logs of its shards, and
-/// logs from earlier placements of shards.
+/// Maximum number of logs that a node's identity file can list. The list has the logs of the current shards, and logs
+/// that remain from an earlier layout of shards.
 pub const LOGS_MAX: usize = 256;
 /// Maximum number of shards of a node. The cluster's initial configuration records how many shards a node has.
 pub const SHARDS_MAX: u16 = 256;
@@ -173,17 +173,17 @@ pub const CLUSTER_NAME_BYTES_MAX: usize = 64;
 // Filling and removing segments, in the background. A segment is filled with zeros before its first use, because the
 // first write to each part of a file costs an extra write in the file system.
 
-/// A log may have to write to a segment that was not filled with zeros. Once it has used `1 / UNFILLED_SHARE` of that
-/// segment, it switches to a filled segment if there is one.
+/// A log may have to write to a segment that was not filled with zeros. Once the log has used `1 / UNFILLED_DIVISOR` of
+/// that segment, it switches to a filled spare if there is one.
 pub const UNFILLED_DIVISOR: u64 = 16;
-/// When a log needs segments faster than they can be filled, filling stops until the log has taken this many more
-/// segments.
+/// Number of segment switches for which filling with zeros is suspended, after the log has used spares faster than they
+/// could be filled.
 /// Test: `filling_stops_while_the_log_outruns_it`.
 pub const OUTRUN_SEGMENTS: usize = 8;
 
 /// Size of one unsynced write while a spare is filled with zeros. Larger writes would slow down the next durable write.
 pub const FILL_BYTES: usize = 128 * KIB;
-/// Each time the log has taken this many segments, it removes the spares that it did not need during that period. The
+/// Period, in segment switches, after which a log removes the spares that it did not need during that period. The
 /// period covers several checkpoints of a busy group, because the number of segments in use rises and falls between
 /// checkpoints.
 /// Tests: `spares_that_nobody_needed_for_long_are_removed_piece_by_piece`,
@@ -193,12 +193,15 @@ pub const SPARES_REVIEW_SEGMENTS: usize = 8;
 /// passes freed space on to the device, which does nothing else meanwhile. Freeing a whole segment at once would
 /// therefore delay durable writes.
 pub const REMOVE_BYTES: u64 = 256 * KIB as u64;
-/// A segment is removed in pieces, with pauses between them. A pause is normally [`FILL_PAUSE_MS`] multiplied by this
-/// factor, which frees 11 MB/s. When the space is needed urgently, it is `FILL_PAUSE_MS` divided by this factor, which
-/// frees 170 MB/s.
+/// Factor that derives the pause between two steps of a segment's removal from [`FILL_PAUSE_MS`]:
+///
+/// * Normally the pause is `FILL_PAUSE_MS * REMOVE_PAUSE_FACTOR`, which frees 11 MB/s.
+/// * When space is needed urgently, the pause is `FILL_PAUSE_MS / REMOVE_PAUSE_FACTOR`, which frees 170 MB/s.
+///
 /// Test: `spares_are_removed_slowly_unless_their_room_is_missed`.
 pub const REMOVE_PAUSE_FACTOR: u32 = 4;
-/// Surplus spares are removed at the urgent rate while they take more than `1 / SURPLUS_SHARE` of the free disk space.
+/// Surplus spares are removed at the urgent rate (see `REMOVE_PAUSE_FACTOR`) while they take more than
+/// `1 / SURPLUS_DIVISOR` of the free disk space.
 pub const SURPLUS_DIVISOR: u64 = 16;
 /// Pause between two writes while a segment is filled with zeros. The resulting 20 MB/s do not disturb foreground
 /// writes.
@@ -210,9 +213,9 @@ const _: () = assert!(
 
 // Checkpoints.
 
-/// At startup, a checkpoint larger than `1 / DEFERRED_BUILD_SHARE` of a segment is loaded in the background, so that
-/// other groups need not wait for it. This does not apply to group 0, or to a checkpoint that is larger than the memory
-/// left for states.
+/// At startup, a machine is built in the background if its checkpoint is larger than `1 / DEFERRED_BUILD_DIVISOR` of a
+/// segment, so that other groups need not wait. This does not apply to group 0, or to a checkpoint that does not fit
+/// into the memory that is left for machines.
 /// Test: `a_small_group_answers_while_the_machine_of_a_large_one_is_built`.
 pub const DEFERRED_BUILD_DIVISOR: u64 = 32;
 /// Size of the chunks in which a checkpoint is written and sent.
@@ -225,28 +228,29 @@ pub const CHECKPOINT_TRIGGER_BYTES: u64 = 64 * MIB as u64;
 /// states are written less often. See also [`CHECKPOINT_TRIGGER_BYTES`].
 pub const CHECKPOINT_TRIGGER_FACTOR: u64 = 2;
 /// A checkpoint is not due until a group has appended this many bytes per client session, because sessions are small
-/// but slow to encode. [`SEGMENTS_BEFORE_CHECKPOINT`] still limits the size of the log.
+/// but slow to encode. [`SEGMENTS_BEFORE_CHECKPOINT`] can still force an earlier checkpoint.
 /// Test: `many_sessions_make_checkpoints_rarer`.
 pub const CHECKPOINT_TRIGGER_BYTES_PER_SESSION: u64 = 4 * KIB as u64;
-/// A checkpoint that would only free disk space is postponed while the machine has overdue timers, but at most for this
-/// long.
+/// Maximum time for which a checkpoint is postponed while the machine has overdue timers. This applies to checkpoints
+/// whose only purpose is to free disk space.
 /// Test: `a_checkpoint_for_room_waits_a_while_for_a_backlog_of_timers`.
 pub const CHECKPOINT_DELAY_NS_MAX: u64 = 10_000_000_000;
 /// A checkpoint is not postponed for overdue timers once the log holds this many bytes of entries. This keeps the
 /// delays of several groups from adding up.
 pub const CHECKPOINT_DELAY_BYTES_MAX: u64 = 1_024 * MIB as u64;
 /// When more segments than this are in use, the groups with data in the oldest segment can be asked for a checkpoint.
-/// Otherwise an idle group would keep that segment from being freed forever. `Log::groups_to_checkpoint` decides, and
-/// also weighs the size of the entries against that of the checkpoints.
+/// Otherwise an idle group would keep that segment from being freed forever. `Log::groups_to_checkpoint` selects the
+/// groups. It also compares the size of their entries with the size of their checkpoints.
 /// Test: `an_idle_group_does_not_hold_the_oldest_segment_for_ever`.
 pub const SEGMENTS_BEFORE_CHECKPOINT: usize = 3;
-/// The limit that replaces `SEGMENTS_BEFORE_CHECKPOINT` when the log is short of space. It exempts only the segment
-/// that is being written, so it works however small the disk is.
+/// The limit that replaces `SEGMENTS_BEFORE_CHECKPOINT` when the log is short of space. With a limit of 1, any segment
+/// but the current one can trigger checkpoints, so even a very small disk can free space.
 /// Tests: `a_follower_on_a_full_disk_makes_room_once_nobody_needs_what_it_holds`,
 /// `a_follower_that_starts_on_a_full_disk_makes_room_once_nobody_needs_what_it_holds`.
 pub const SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT: usize = 1;
 
-/// Interval at which a shard that writes little checks whether its next checkpoints fit into the free disk space.
+/// Interval at which a shard checks whether its next checkpoints fit into the free disk space. The shard checks sooner
+/// if its log has grown by half a segment.
 pub const HEADROOM_POLL_TICKS: u64 = 100;
 
 // Groups.
@@ -282,8 +286,8 @@ pub const QUIESCE_AFTER_TICKS: u64 = 100;
 
 // Limits on the requests that a leader accepts from clients.
 
-/// Number of a group's entries that are appended but not yet applied, at which its leader refuses further commands. The
-/// refusal is `Overloaded`, or `NoSpace` if space is short too.
+/// Maximum number of a group's entries that are appended but not yet applied. At the limit, the leader refuses commands
+/// with `Overloaded`, or with `NoSpace` if space is short too.
 /// Test: `closing_without_end_does_not_bring_a_shard_down`.
 pub const PROPOSALS_MAX: usize = 16_384;
 /// Maximum total size of a group's commands that are appended but not yet applied. More are refused with `Overloaded`.
@@ -291,16 +295,16 @@ pub const PROPOSALS_MAX: usize = 16_384;
 /// Test: `what_is_under_way_has_a_bound_in_bytes`.
 pub const PROPOSAL_BYTES_MAX: usize = 64 * MIB;
 
-/// Maximum age of a group's oldest command that is appended but not yet applied. Beyond it, new commands are refused
-/// with `Overloaded`, because their clients would give up before the response. This bounds the queueing delay however
-/// slow the disk is. A longer election timeout extends the limit.
+/// Maximum age of a group's oldest command that is appended but not yet applied. While that command is older, new
+/// commands are refused with `Overloaded`, because their clients would give up before the response. This bounds the
+/// queueing delay even on a slow disk. A longer election timeout extends the limit.
 /// Test: `a_leader_that_is_behind_takes_nothing_that_would_wait_too_long`.
 pub const PROPOSAL_MS_MAX: u64 = 500;
-/// Maximum number of requests of one group that wait for an entry to be applied, including retries that wait for the
-/// same entry as their original. More are refused with `Overloaded`.
+/// Maximum number of requests of one group that wait for an entry to be applied. A retry of a waiting request counts as
+/// another request. More are refused with `Overloaded`.
 ///
-/// The same limit applies separately to applied commands that wait for the receipts of their events. More of those are
-/// refused with `NotReady`.
+/// A second queue has the same limit: applied commands whose response waits until listening clients acknowledge an
+/// event that the command emitted. When that queue is full, the response is `NotReady`.
 /// Test: `repeating_without_end_finds_an_end`.
 pub const WAITERS_MAX: usize = 2 * PROPOSALS_MAX;
 /// Maximum number of sessions attached to one connection. More are refused with `TooManySessions`.
@@ -325,12 +329,12 @@ const _: () = assert!(
 /// its client retries.
 /// Test: `a_read_waits_so_long_and_no_longer`.
 pub const WAITING_READ_MS: u64 = 1_000;
-/// Time for which a long-polling query waits for a newer entry. The query is then answered during the group's next
-/// periodic work, before its client suspects that the node has failed.
+/// Time for which a long-polling query waits for a newer entry. After this time, the next periodic work (see
+/// `HOUSEKEEPING_TICKS`) answers the query, so that the client does not suspect a failed node.
 /// Test: `a_query_can_wait_for_the_next_entry`.
 pub const LONG_POLL_MS: u64 = 100;
-/// Maximum number of committed entries that a follower has yet to apply while it serves reads. A follower that is
-/// further behind refuses its readers.
+/// Maximum number of committed entries that a follower may have left to apply, and still serve reads. A follower that
+/// is further behind refuses reads.
 /// Test: `a_follower_that_falls_far_behind_sends_its_readers_away`.
 pub const READER_LAG_ENTRIES_MAX: u64 = 65_536;
 /// Maximum number of waiting renewals of one session. A *renewal* is a keep-alive that is confirmed through the log. At
@@ -340,8 +344,8 @@ pub const WAITING_RENEWALS_MAX: usize = 4;
 /// Time for which a node waits for group 0 to confirm that the cluster map (the locations of the groups) is current.
 /// The node then answers the client with the map that it has.
 pub const MAP_CONFIRMATION_MS: u64 = 300;
-/// Upper bound on the wait for a confirmation of the cluster map, which grows with a longer election timeout. Soon
-/// after this time, a client asks another node.
+/// Upper bound on `MAP_CONFIRMATION_MS` after it is scaled up for a longer election timeout. Waiting longer would be
+/// useless, because the client soon asks another node.
 pub const MAP_CONFIRMATION_MS_MAX: u64 = 600;
 
 // Retry delays for refused clients.
@@ -356,25 +360,25 @@ pub const OVERLOADED_RETRY_MS: u32 = 10;
 pub const OVERLOADED_RETRY_MS_MAX: u32 = 500;
 /// Minimum period over which a leader counts accepted and refused commands to adjust the retry delay.
 pub const REFUSAL_WINDOW_NS: u64 = 100_000_000;
-/// While more than one command is refused for every four accepted, the retry delay keeps growing.
+/// The retry delay grows while a leader accepts fewer than this many commands for each command that it refuses.
 pub const ACCEPTED_PER_REFUSAL: u64 = 4;
 /// Retry delay after a `NoSpace` refusal, which means that disks or memory are full.
 pub const NO_SPACE_RETRY_MS: u32 = 500;
-/// `margay node stop-check` still treats a log as full for this long after it has free space again.
+/// `margay node stop-check` still treats a shard's log or memory as full for this long after space has become free.
 /// Test: `a_log_that_has_room_again_counts_as_full_for_a_while`.
 pub const RECENTLY_FULL_NS: u64 = 10_000_000_000;
 
 // Limits on the entries that a shard applies in one turn.
 
-/// Groups normally send and apply their entries at the end of a turn. When this many groups are waiting to do so, they
-/// are served immediately.
+/// Number of groups with entries to send, or to apply, at which a shard does that work early. With fewer groups, the
+/// work waits for the end of the turn. The shard also prefetches data for this many groups at a time before applying.
 pub const GROUPS_AT_ONCE: usize = 32;
 /// Maximum bytes of entries that one group applies in one turn, so that other groups get their share. The rest is
 /// applied in later turns.
 /// Test: `groups_with_much_to_apply_starve_no_other`.
 pub const APPLY_BYTES_PER_TURN: usize = MIB / 2;
-/// Bytes of entries that all groups of a shard together apply in one turn, before the shard handles input and sends
-/// heartbeats again. Groups that were not served come first in the next turn.
+/// Maximum bytes of entries that all groups of a shard together apply in one turn. The shard then returns to handling
+/// input and sending heartbeats. Groups that were not served come first in the next turn.
 /// Test: `groups_with_much_to_apply_starve_no_other`.
 pub const SHARD_APPLY_BYTES_PER_TURN: usize = MIB;
 const _: () = assert!(
@@ -406,7 +410,7 @@ const _: () = assert!(GROUP_WINDOW_BYTES <= PEER_APPEND_BACKLOG_BYTES_MAX);
 /// Test: `what_waits_for_a_peer_that_takes_nothing_is_bounded`.
 pub const PEER_BACKLOG_BYTES_MAX: u64 = 2 * PEER_APPEND_BACKLOG_BYTES_MAX as u64;
 
-// Reads of entries from disk.
+// Loads: reads of entries from disk.
 
 /// Maximum number of concurrent disk reads of entries, over all groups of a shard. Further reads wait for a free slot.
 /// Each read takes up to [`APPEND_BYTES_MAX`] of memory for its result, and [`LOAD_SPAN_BYTES_MAX`] more while it runs.
@@ -438,16 +442,20 @@ const _: () = assert!(
     CATCH_UP_PIECES_MAX > 1,
     "one is read while another is stored"
 );
-/// Minimum combined rate of all catch-ups of a node. This rate does not noticeably slow down any device.
+/// Lower bound of the adaptive rate limit of catch-ups, for all catch-ups of a node together. The rate is low enough
+/// not to slow down a disk noticeably.
 /// Tests: `catch_ups_keep_to_the_pace_however_late_turns_come`, `two_entries_leave_for_each_new_one`.
 pub const CATCH_UP_BYTES_PER_SECOND_MIN: u64 = 20_000_000;
-/// Maximum combined rate of the paced catch-ups of a shard, even if they slow down nothing else.
+/// Upper bound of the adaptive rate limit of a shard's catch-ups. The limit rises while catch-ups do not slow down the
+/// log's writes.
 pub const CATCH_UP_BYTES_PER_SECOND_MAX: u64 = 1_000_000_000;
 /// A catch-up may send a burst to make up for this much lost time, because timers fire late and turns start late.
 pub const CATCH_UP_BURST_NS: u64 = 10_000_000;
-/// Idle time after which a catch-up runs at full speed. If a group has committed nothing for this long, its commits are
-/// assumed to wait for the follower. If the log has written nothing for this long, there is no foreground work to
-/// protect.
+/// A catch-up ignores its rate limit when either of these has lasted this long:
+///
+/// * The group's commit index is stalled. The group probably needs the follower for a quorum.
+/// * The log has written nothing. There is then no foreground work that the catch-up could slow down.
+///
 /// Test: `a_follower_without_which_nothing_is_committed_is_not_kept_waiting`.
 pub const CATCH_UP_IDLE_TIMEOUT_NS: u64 = 100_000_000;
 /// A catch-up starts for a follower that lacks more committed entries than this, even if those entries are still in
@@ -463,12 +471,12 @@ pub const SEGMENT_FILES_POLL_NS: u64 = 1_000_000_000;
 /// Period within which every segment of a log is read again to detect damage: a week.
 pub const SCRUB_PERIOD_NS: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 
-/// Maximum number of damaged replicas for which a shard requests replacements at a time. The others follow in later
-/// rounds.
+/// Maximum number of damaged replicas for which a shard requests replacements at a time. A replica is *damaged* if some
+/// of its data on disk is corrupt or missing. Further damaged replicas wait for a later round of requests.
 pub const REPLACEMENT_REQUESTS_MAX: usize = 256;
 
-/// Maximum number of damaged replicas for which a shard requests missing entries at a time. The others follow in later
-/// rounds.
+/// Maximum number of repairs that a shard runs at a time. In a *repair*, a damaged replica requests its missing entries
+/// from other members. Further damaged replicas wait for a later round of requests.
 pub const REPAIRS_MAX: usize = 16;
 /// Number of requests for missing entries, sent a second apart, after which a damaged replica also asks to be replaced.
 /// Test: `a_replica_whose_entries_nobody_has_is_replaced`.
@@ -478,24 +486,25 @@ pub const MISSING_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of concurrent disk reads with which a shard answers requests for missing entries. Further requests
 /// are ignored, and their senders repeat them.
 ///
-/// The limit covers the requests of two members, because a member that gets no response asks to be replaced.
+/// The limit lets two other nodes run `REPAIRS_MAX` repairs each. A lower limit could cause needless replacements,
+/// because a damaged replica that gets no response asks to be replaced.
 /// Test: `many_damaged_replicas_are_repaired_at_once`.
 pub const REPAIR_READS_MAX: usize = 2 * REPAIRS_MAX;
 
 // Streams: the transfer of a checkpoint to a member that needs entries that the log has dropped (InstallSnapshot).
 
-/// Base number of segments that a log retains for members that are behind. Entries that a checkpoint covers are
-/// retained while they take no more than this many segments, plus [`LAG_CHECKPOINT_FACTOR`] times the size of the
-/// checkpoint. A member that needs them later receives the checkpoint instead.
+/// Base number of segments that a log retains for members that are behind. Entries that a checkpoint already covers are
+/// retained up to an *allowance*. The allowance includes this many segments, and [`LAG_CHECKPOINT_FACTOR`] times the
+/// size of the checkpoint. A member that needs dropped entries receives the checkpoint instead.
 /// Test: `a_member_that_was_away_for_long_gets_the_state`.
 pub const LAG_SEGMENTS_MIN: usize = 2;
 /// Multiple of a checkpoint's size that the log retains for members that are behind, in addition to
 /// [`LAG_SEGMENTS_MIN`]. The allowance grows with the checkpoint, because sending a checkpoint takes as long as sending
 /// the same number of bytes of entries.
 pub const LAG_CHECKPOINT_FACTOR: u64 = 2;
-/// The log retains more entries than usual for a member that has just received a checkpoint, so that the member does
-/// not need another checkpoint. The leader gives up on that member if the retained log exceeds the usual allowance by
-/// this factor, and grows faster than the member receives it.
+/// Multiple of the allowance (see `LAG_SEGMENTS_MIN`) that a log may retain for a member that has just received a
+/// checkpoint. The extra entries let the member catch up without another checkpoint. Beyond this multiple, the leader
+/// retains them only while the member's lag is shrinking.
 /// Tests: `the_log_behind_a_state_stays_until_the_member_has_it`,
 /// `a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others`.
 pub const LAG_STREAMED_FACTOR: usize = 3;
@@ -513,11 +522,12 @@ pub const STREAM_NO_SPACE_TIMEOUT_NS: u64 = 1_000_000_000;
 /// After receiving a checkpoint that this binary cannot read, a member waits this long before it accepts a checkpoint
 /// again.
 pub const STREAM_UNREADABLE_RETRY_NS: u64 = 60_000_000_000;
-/// A leader keeps a checkpoint, and the entries that follow it, for this long for a receiver that makes no progress.
+/// If the receiver of a checkpoint makes no progress for this long, the leader stops retaining the checkpoint and the
+/// entries after it for that receiver.
 /// Test: `nobody_keeps_a_checkpoint_for_a_member_that_is_gone_again`.
 pub const STREAM_TIMEOUT_NS: u64 = 10_000_000_000;
-/// Maximum time for which a leader holds back its checkpoint from a member. It first waits for most voters to confirm
-/// that they computed the same results from the log, but those voters may be down.
+/// Before a leader sends its checkpoint, it waits for most voters to confirm that they computed the same results from
+/// the log. This timeout ends the wait, because those voters may be down.
 /// Test: `a_wrong_state_and_its_copy_do_not_outvote_the_replica_that_is_right`.
 pub const STATE_CONFIRMATION_TIMEOUT_NS: u64 = 1_000_000_000;
 /// Initial backoff for a member that received a checkpoint, and then fell so far behind that it needs another
@@ -527,24 +537,22 @@ pub const STREAM_BACKOFF_NS_MIN: u64 = 1_000_000_000;
 /// Maximum backoff before a member receives another checkpoint. See [`STREAM_BACKOFF_NS_MIN`].
 pub const STREAM_BACKOFF_NS_MAX: u64 = 64_000_000_000;
 /// A machine state below this size is deallocated on the shard's thread. A larger state is deallocated on a background
-/// thread. A machine that keeps log entries can also have data that the shard frees in steps: see
-/// [`DROPPED_VALUES_PER_STEP`].
+/// thread. For data that the shard frees in several steps instead, see [`DROPPED_VALUES_PER_STEP`].
 pub const INLINE_DROP_BYTES_MAX: u64 = 1 << 20;
 
 // Returning leadership to the preferred leader of each group, so that leaders are spread evenly.
 
-/// Ticks for which a replica that is not its group's preferred leader keeps leading before it hands over: half a
-/// minute.
+/// Ticks that a leader waits before it hands leadership over to its group's preferred leader: half a minute.
 pub const REBALANCE_DELAY_TICKS: u64 = 3_000;
 /// Maximum number of times that `REBALANCE_DELAY_TICKS` is doubled, which gives a quarter of an hour. The delay doubles
-/// when leadership comes back soon after it was handed over.
+/// when a replica becomes leader again soon after it handed leadership over.
 pub const REBALANCE_DOUBLINGS_MAX: u32 = 5;
 /// Ticks between two handovers to preferred leaders on one shard: four per second.
 pub const REBALANCE_PAUSE_TICKS: u64 = 25;
 /// Maximum number of groups that a shard examines in each search for a group to hand over to its preferred leader.
 pub const REBALANCE_SCAN_GROUPS_MAX: usize = 64;
-/// Pause between two invitations (a leader's requests to create a replica) to a node that does not answer. An
-/// invitation may be as large as the options of the group's machine.
+/// Pause between two invitations to a node that does not answer. An *invitation* is a leader's request to create a
+/// replica. It can be large, because it contains the options of the group's machine.
 /// Test: `a_node_that_is_away_is_invited_when_it_is_back`.
 pub const INVITATION_PAUSE_NS: u64 = 1_000_000_000;
 
@@ -555,15 +563,16 @@ pub const INVITATION_PAUSE_NS: u64 = 1_000_000_000;
 /// Test: `what_is_not_taken_leaves_no_room_for_more_to_that_shard`.
 pub const FORWARDED_BYTES_MAX: usize = 8 * MIB;
 const _: () = assert!(FRAME_BYTES_MAX <= FORWARDED_BYTES_MAX, "any frame can hop");
-/// A response up to this size is never postponed under backpressure. The responses that a client cannot request again
-/// are all smaller: refusals, new sessions, and the results of an operator's changes.
+/// A response up to this size is sent even under backpressure. For a larger response, the client can be told to ask
+/// again later. Responses that a client cannot request again are all below this size: refusals, new sessions, and the
+/// results of an operator's changes.
 pub const ANSWER_AT_ONCE_BYTES_MAX: usize = KIB;
-/// Maximum bytes of responses that were passed to another shard for its clients, and that it has not handled yet. At
-/// the limit, a client that is due another response is disconnected, like a client that does not read.
+/// Maximum bytes of responses that wait for another shard to pass them on to its clients. At the limit, a further
+/// response is not queued, and its client is disconnected.
 /// Test: `a_sibling_that_takes_no_answers_is_given_so_many_and_no_more`.
 pub const FORWARDED_ANSWER_BYTES_MAX: usize = 64 * MIB;
-/// The part of [`FORWARDED_ANSWER_BYTES_MAX`] that is reserved for responses that cannot be postponed. When the rest is
-/// used up, a larger response is replaced by a refusal that tells the client to retry.
+/// The part of [`FORWARDED_ANSWER_BYTES_MAX`] that is reserved for responses that cannot be postponed. When only this
+/// part is left, a response above `ANSWER_AT_ONCE_BYTES_MAX` is replaced by a refusal that tells the client to retry.
 pub const FORWARDED_ANSWER_BYTES_RESERVED: usize = 8 * MIB;
 /// A shard acknowledges the responses that it received from another shard once they add up to this size. They are
 /// acknowledged in bulk because each acknowledgement wakes the other shard.
@@ -574,7 +583,7 @@ const _: () = assert!(
     "any answer finds room when all others are taken"
 );
 
-/// Maximum number of stamps in one frame to a peer. More go into further frames. A *stamp* distinguishes groups that
-/// were given the same id.
+/// Maximum number of stamps in one frame to a peer. More go into further frames. A *stamp* tells two groups with the
+/// same id apart. An id can be assigned twice if group 0 has lost entries.
 /// Test: `many_stamps_go_in_several_frames`.
 pub const STAMPS_PER_FRAME_MAX: usize = 4_096;

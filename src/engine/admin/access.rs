@@ -1,6 +1,7 @@
-//! Stores the cluster's grants in the state machine of group 0 (the metadata group). A grant gives a role in some
-//! keyspaces to a principal, which is the name in a TLS certificate. The shards enforce the grants: see
-//! `shard::control::access`.
+//! Stores the cluster's grants in `System`, the state machine of group 0 (the metadata group).
+//!
+//! A *grant* gives a principal a role in some keyspaces. A *principal* is the name in a TLS certificate. The grants are
+//! enforced in `shard::control::access`.
 
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View, shared};
@@ -10,7 +11,7 @@ use margay_wire::admin::access::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The granted roles, keyed by the principal and by the keyspaces that the grant covers.
+/// The cluster's grants. The key of `roles` is a principal and a keyspace pattern, such as `orders` or `orders*`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Grants {
     /// The index and the time of the entry that last changed the grants.
@@ -19,7 +20,8 @@ pub(super) struct Grants {
 }
 
 impl Grants {
-    /// Grants, changes or revokes a role. Returns the previous role, and the revision that the grants have afterwards.
+    /// Grants, changes or revokes a role. If that changes anything, `revision` becomes the current revision. Returns
+    /// the previous role and the current revision.
     fn change(&mut self, change: AccessChange, revision: AccessRevision) -> AccessChanged {
         if !change.is_valid() {
             return Err(AccessRefusal::BadName);
@@ -62,6 +64,7 @@ impl Apply<AccessChange> for System {
 impl Answer<AccessRead> for System {
     type Output<'a> = Option<AccessTable>;
 
+    /// Returns all grants, or `None` if the requester already has the current revision.
     fn answer(&self, query: AccessRead, _: &View) -> Option<AccessTable> {
         (query.known != Some(self.grants.revision)).then(|| self.grants.table())
     }

@@ -1,9 +1,11 @@
-//! Stores the audit log in the state machine of group 0 (the metadata group). Each record describes one action of an
-//! operator.
+//! Stores the audit log in `System`, the state machine of group 0 (the metadata group). Each record describes one
+//! action of an operator.
 //!
-//! The log holds at most `AUDIT_RECORDS_MAX` records. When it is full, the principal (the name in the operator's
-//! certificate) with the most records loses its oldest record. So a principal that floods the log cannot push out the
-//! records of a principal that has fewer. Version 10 of the machine drops the oldest record of the whole log instead.
+//! The log holds at most `AUDIT_RECORDS_MAX` records. When it overflows, the principal with the most records loses its
+//! oldest record. (A principal is the name in an operator's certificate.) A principal that floods the log therefore
+//! cannot push out the records of one that has fewer.
+//!
+//! Before version 11 of the state machine, the oldest record of the whole log is dropped instead.
 
 use super::system::System;
 use crate::limits::AUDIT_RECORDS_MAX;
@@ -19,17 +21,19 @@ use std::collections::BTreeMap;
 /// The first version of the machine in which a full log drops records of the principal with the most records.
 const FAIR_DROPPING_SINCE: u32 = 11;
 
-/// The audit log. Its records are numbered in the order in which they were stored.
+/// The audit log. The key of `records` is the *record number*, which rises in the order in which records are stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Audit {
     records: shared::Map<u64, AuditRecord>,
-    /// For each server process, the sequence number that the process gave to its newest stored record. A record with a
-    /// number up to this one is a duplicate, and is ignored. A process is removed from the map when its newest record
-    /// is dropped.
+    /// The sequence number of each server process's newest stored record, by the boot id of the process.
+    ///
+    /// Each process counts its own records, independently of the record numbers. A record whose sequence number is not
+    /// above this value is ignored as a duplicate. A process leaves the map when its newest record is dropped.
     stored: shared::Map<ProcessLife, u64>,
 }
 
 impl Audit {
+    /// Returns the sequence number of the newest stored record of the process `boot_id`, or 0 if there is none.
     fn stored(&self, boot_id: ProcessLife) -> u64 {
         self.stored.get(&boot_id).copied().unwrap_or(0)
     }
@@ -38,6 +42,8 @@ impl Audit {
         self.records.last().map_or(1, |(number, _)| number + 1)
     }
 
+    /// Stores the records that are not duplicates, and keeps the log within its limit. `version` is the state machine's
+    /// version. A record's `id` consists of the boot id of its process and its sequence number.
     fn append(&mut self, records: Vec<AuditRecord>, version: u32) {
         for record in records {
             let (boot_id, count) = record.id;
@@ -54,7 +60,8 @@ impl Audit {
             .for_each(|number| self.drop_record(number));
     }
 
-    /// Returns the numbers of the records that must be dropped to bring the log back within its limit.
+    /// Returns the numbers of the records that must be dropped to bring the log back within its limit. Each is the
+    /// oldest remaining record of the principal with the most records. In a tie, the older record goes.
     fn surplus(&self) -> Vec<u64> {
         let count = (self.records.len() as u64).saturating_sub(AUDIT_RECORDS_MAX);
         let mut by_principal: BTreeMap<Option<&str>, Vec<u64>> = BTreeMap::new();

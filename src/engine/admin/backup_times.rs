@@ -6,8 +6,10 @@ use margay_types::Index;
 use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest, LastBackup};
 use serde::{Deserialize, Serialize};
 
-/// Maps the name of a keyspace to the index of the entry that created the keyspace, and to the time of its latest
-/// backup in seconds since 1970.
+/// The latest backup of each keyspace, by keyspace name. Each value is a pair:
+///
+/// * the index of the log entry that created the keyspace;
+/// * the time of the backup, in seconds since 1970.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct BackupTimes(shared::Map<String, (Index, u64)>);
 

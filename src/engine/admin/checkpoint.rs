@@ -1,11 +1,11 @@
-//! Converts the state machine of group 0 (the metadata group) to and from the contents of a checkpoint (snapshot).
+//! Converts `System`, the state machine of group 0 (the metadata group), to and from a checkpoint (Raft's snapshot). To
+//! *freeze* the machine is to copy its state into a value that can be serialized.
 //!
 //! A cluster keeps running an older version of the machine until its upgrade is finalized, so this file reads and
-//! writes the format of every version. From version 4 on, each format embeds the previous format in the field `first`,
-//! and appends its new fields. Most of these fields are copies of the fields of `System` with the same names.
+//! writes the format of every version. From version 4 on, each format begins with the whole previous format, in the
+//! field `first`. The new fields follow, and most of them are copies of the `System` fields with the same names.
 //!
-//! The nodes with which the cluster was formed are not saved separately. The machine receives them in its options,
-//! `Founding`.
+//! The machine's options, `Founding`, list the cluster's initial nodes, so a checkpoint has no field for those.
 
 use super::access::Grants;
 use super::audit::Audit;
@@ -68,7 +68,7 @@ struct FrozenSystem4 {
     /// For each keyspace, the hash that identifies the entry which created it.
     stamps: shared::Map<String, Stamp>,
     deletions: Deletions,
-    /// A copy of `System::replacements`.
+    /// The nodes whose data directory was replaced before version 6, by node number (`System::replacements`).
     places: shared::Map<u16, Placed>,
 }
 
@@ -77,10 +77,10 @@ struct FrozenSystem4 {
 struct FrozenSystem3 {
     keyspaces: shared::Map<String, Keyspace>,
     groups: shared::Map<u32, Creation>,
-    /// The options and settings with which each keyspace was created.
+    /// The options and settings with which each keyspace was created (`System::creation_settings`).
     founded: shared::Map<String, CreationSettings>,
     machines: shared::Map<String, u32>,
-    /// For each keyspace that spreads its keys over several groups, which group stores which keys.
+    /// The assignment of keys to groups, for each keyspace that spreads its keys over several groups.
     slots: shared::Map<String, Slots>,
 }
 
@@ -224,6 +224,7 @@ impl Residual for System {
         frozen.encode_to(sink);
     }
 
+    /// Called when the machine is upgraded to a newer version. The state in memory needs no conversion.
     fn raise(self, _: Founding) -> Self {
         self
     }
@@ -315,7 +316,7 @@ mod tests {
         system
     }
 
-    /// Without them, a replica that has restarted would give a new keyspace other fences than the others do.
+    /// Without `eras`, a restarted replica would give a new keyspace other fencing tokens than its peers do.
     #[test]
     fn every_version_that_has_eras_keeps_them_in_its_checkpoints() {
         let mut system = system();
@@ -332,7 +333,7 @@ mod tests {
         assert!(System::restore_old(8, Founding::default(), &without).is_ok());
     }
 
-    /// Until version 13 is in force, the nodes may go back to a binary that has no policies.
+    /// Until the upgrade to version 13 is finalized, nodes may be downgraded to a binary without `policies`.
     #[test]
     fn only_checkpoints_of_version_13_have_policies() {
         let written = |system: &System, version| {
@@ -351,7 +352,7 @@ mod tests {
         assert_eq!(written(&read, 13), bytes);
     }
 
-    /// As long as version 2 is in force, the nodes may go back to a binary that does not support slots.
+    /// While the cluster runs version 2, nodes may be downgraded to a binary without `slots`.
     #[test]
     fn each_version_reads_what_it_wrote() {
         let frozen = system().freeze();

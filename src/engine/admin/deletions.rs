@@ -1,10 +1,12 @@
-//! Deletes keyspaces in the state machine of group 0 (the metadata group), and answers queries for the *census*: the
-//! list of the groups that exist and of those that were deleted. Nodes compare their replicas with the census, so a
-//! node that was down during a deletion still learns of it.
+//! Deletes keyspaces in `System`, the state machine of group 0 (the metadata group). A keyspace is stored by one or
+//! more Raft groups, which are deleted with it.
 //!
-//! A group id is normally never reused. But if group 0 itself loses entries, it may assign an id a second time. To
-//! distinguish such groups, each group also has a *stamp*: a hash of the index and the time of the entry that created
-//! it.
+//! This file also answers queries for the *census*, which lists the existing groups and the deleted ones. Nodes compare
+//! their replicas with the census, so a node that was down during a deletion still learns of it.
+//!
+//! A group id is normally never reused. But group 0 may lose entries in a *forced recovery*, in which an operator lets
+//! it continue without a quorum. It may then assign an id a second time. To tell such groups apart, each group has a
+//! *stamp*: a hash of the index and the time of the entry that created it.
 
 use super::eras;
 use super::system::System;
@@ -20,18 +22,18 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The first version of the machine that gives stamps to groups and can delete keyspaces.
 const DELETION_SINCE: u32 = 4;
 
-/// The maximum number of keyspace deletions that group 0 remembers. Beyond it, the oldest deletion is forgotten. A node
-/// that was down during a forgotten deletion does not delete the affected replicas. They stay on its disk, unused.
+/// The maximum number of keyspace deletions that group 0 remembers. Beyond it, the oldest deletion is forgotten. If a
+/// node stays down from a deletion until that deletion is forgotten, the affected replicas remain on its disk, unused.
 /// Test: `the_oldest_deletions_are_forgotten`.
 pub(super) const DELETIONS_MAX: usize = 8_192;
 
 /// The record that group 0 keeps of deleted keyspaces.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Deletions {
-    /// The greatest id of a group that was deleted, or that a forced recovery of group 0 may have lost. New groups get
+    /// The greatest group id that was deleted, or that a forced recovery of group 0 may have lost. New groups get
     /// greater ids.
     pub(super) last_group: u32,
-    /// The groups of each deleted keyspace, by the index of the entry that deleted the keyspace.
+    /// The remembered deletions, by the index of the deleting entry. An `Origin` identifies the keyspace's groups.
     pub(super) known: shared::Map<u64, Origin>,
     /// The greatest creation index among the keyspaces whose deletions were dropped from `known`.
     forgotten: Index,
@@ -48,6 +50,7 @@ impl Default for Deletions {
 }
 
 impl Deletions {
+    /// Records that the entry at index `deleted` deleted the groups in `origin`.
     fn add(&mut self, deleted: Index, origin: Origin) {
         self.last_group = self.last_group.max(origin.last.number());
         self.known.insert(deleted.number(), origin);
@@ -62,7 +65,7 @@ impl Deletions {
 }
 
 impl System {
-    /// Records the stamp for the groups of a newly created keyspace. Does nothing if `version` has no stamps.
+    /// Records the stamp for the groups of a newly created keyspace. Does nothing before version `DELETION_SINCE`.
     pub(super) fn stamp(&mut self, created: &KeyspaceCreated, time: LogTime, version: u32) {
         if let KeyspaceCreated::Created(keyspace) = created
             && version >= DELETION_SINCE
@@ -140,6 +143,11 @@ impl Apply<GroupsCountOn> for System {
     type Output = ();
     const SINCE: u32 = 6;
 
+    /// Skips the group ids up to the one in the command. The command is sent after a forced recovery of group 0, which
+    /// may have lost the entries that assigned these ids.
+    ///
+    /// From version 7 on, it also makes future keyspaces start in a later *era* (the high part of a fencing token).
+    /// Their tokens should then exceed those of the lost keyspaces.
     fn apply(&mut self, commit: Commit<GroupsCountOn>, context: &mut Context<Self>) {
         if context.version() >= eras::VERSION {
             let living = self
@@ -148,7 +156,7 @@ impl Apply<GroupsCountOn> for System {
                 .map(|(_, it)| &it.settings[..]);
             self.eras.on_recovered(living);
         }
-        // Cap the requested id, so that ids remain for new groups whatever the request says.
+        // Cap the id in the command, so that even a huge value leaves ids for new groups.
         let last = commit.command.1.number().min(u32::MAX / 2);
         self.deletions.last_group = self.deletions.last_group.max(last);
     }
@@ -157,6 +165,7 @@ impl Apply<GroupsCountOn> for System {
 impl Answer<LastGroup> for System {
     type Output<'a> = GroupId;
 
+    /// Returns the id just below the one that the next new group will get.
     fn answer(&self, _: LastGroup, _: &View) -> GroupId {
         GroupId::new(self.next_group_id() - 1)
     }
@@ -165,6 +174,7 @@ impl Answer<LastGroup> for System {
 impl Answer<CensusRequest> for System {
     type Output<'a> = Option<Census>;
 
+    /// Returns the census, or `None` if the requester already has the current one.
     fn answer(&self, query: CensusRequest, view: &View) -> Option<Census> {
         let changed = self.changed();
         if query.known == Some(changed) {

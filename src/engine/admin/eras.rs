@@ -15,21 +15,22 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The first version of group 0's machine that tracks eras.
 pub(super) const VERSION: u32 = 7;
 
-/// The gap between the last known era of a deleted keyspace and the first era of a new keyspace with the same name. It
-/// leaves one era unused, in case a group had a forced recovery that it had not reported yet.
+/// The gap between the last known era of a deleted keyspace and the first era of a new keyspace with the same name. One
+/// era stays unused, in case a group had a forced recovery that it had not reported yet.
 const ERA_GAP: u32 = 2;
 
-/// The number of eras that are skipped after a forced recovery of group 0. Keyspaces that group 0 forgot in the
-/// recovery may have used them.
+/// The number of eras that are skipped after a forced recovery of group 0. That recovery may have lost the records of
+/// keyspaces that used these eras.
 const ERAS_SKIPPED: u32 = 16;
 
 /// The lowest eras in which new keyspaces may begin.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Eras {
     /// The lowest era for a new keyspace, keyed by 16 bits of the hash of its name. The short key bounds the size of
-    /// the map, so no entry has to be evicted. Names whose keys collide merely skip some eras.
+    /// the map, so no entry has to be evicted. If two names collide, a keyspace merely begins in a later era than
+    /// necessary.
     next: shared::Map<u16, u32>,
-    /// The lowest era for a new keyspace of any name.
+    /// A lower bound that applies to all names, in addition to `next`.
     least: u32,
 }
 
@@ -41,8 +42,8 @@ fn hash_of(name: &str) -> u16 {
 /// Returns an era above all eras that a keyspace may have used. The keyspace began in era `first`, and its groups have
 /// reported at most `recoveries` forced recoveries each.
 pub(super) fn first_era_after(first: u32, recoveries: usize) -> u32 {
-    // A forced recovery usually advances the era by one. But a group that restarts empty skips two eras for each of its
-    // recoveries, and group 0 does not know which kind each recovery was.
+    // A forced recovery usually advances the era by one. But if no replica survived, the group restarts empty, two eras
+    // later for each recovery so far. Group 0 does not know which case applied, so assume two eras per recovery.
     let last = first.saturating_add(u32::try_from(2 * recoveries).unwrap_or(u32::MAX));
     last.saturating_add(ERA_GAP)
 }

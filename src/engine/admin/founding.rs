@@ -1,4 +1,5 @@
-//! Defines the options with which the state machine of group 0 (the metadata group) starts.
+//! Defines `Founding`, the options with which the state machine of group 0 (the metadata group) starts when a cluster
+//! is founded.
 
 use margay_machine::{Decode, DecodeError, Encode};
 use margay_types::Rules;
@@ -18,7 +19,7 @@ impl Founding {
         self.0.iter().flat_map(MapNode::all_of).collect()
     }
 
-    /// Returns the cluster version with which the cluster was formed.
+    /// Returns the rules (the cluster-wide feature version) with which the cluster was formed.
     pub(super) fn rules(&self) -> Rules {
         self.0.as_ref().map_or(Rules::FIRST, Genesis::rules)
     }

@@ -1,16 +1,20 @@
-//! Applies the commands that create keyspaces in the state machine of group 0 (the metadata group). A keyspace is a
-//! named set of Raft groups that run the same machine. Repeating a request is harmless: it returns the keyspace that
-//! the first request created.
+//! Applies the commands that create keyspaces in `System`, the state machine of group 0 (the metadata group). A
+//! keyspace is a named set of Raft groups that run the same application state machine. Repeating a request is harmless:
+//! it returns the keyspace that the first request created.
 //!
-//! There are several commands, because those of older versions must still be applied:
+//! There are several commands, because those of older versions of `System` must still be applied:
 //!
-//! * `KeyspaceCreate` carries only the user's request.
-//! * `KeyspaceFound` ("to found", not "to find") adds the settings with which the groups start.
-//! * `KeyspacePlace` (since version 6 of the machine) also adds the first members of each group, which the leader has
-//!   chosen. For the other two commands, the machine chooses the members itself.
+//! * `KeyspaceCreate` carries only the user's request. It includes the *options* for the keyspace's machine.
+//! * `KeyspaceFound` ("to found", not "to find") adds the *settings* with which the groups start. These include the
+//!   options with their defaults filled in, and the machine's version.
+//! * `KeyspacePlace` (since version 6) also adds the first members of each group, which the leader has chosen. For the
+//!   other two commands, `System` chooses the members itself.
 //!
 //! These three commands store all keys in the keyspace's first group. `KeyspaceFoundSpread` and `KeyspacePlaceSpread`
 //! distribute the keys over all its groups.
+//!
+//! `System::stamp` gives the new groups a *stamp*: a hash that tells them apart from other groups that get the same ids
+//! after group 0 has lost entries.
 
 use super::policies;
 use super::system::{NAMES_BYTES_MAX, SETTINGS_BYTES_MAX, System};
@@ -45,10 +49,12 @@ pub(super) struct CreationSettings {
 }
 
 impl System {
-    /// Returns the maximum number of groups that a new keyspace may have.
+    /// Returns the maximum number of groups that a new keyspace may have. It is the remaining capacity of the cluster,
+    /// in which group 0 counts as one group, but at most `GROUPS_PER_KEYSPACE_MAX`.
     ///
-    /// If the leader chose the members, it has already checked the limit of each node, so the limit of the cluster
-    /// applies. Otherwise the whole cluster is held to the limit of a single node.
+    /// If the leader chose the members, it has already checked each node's limit, and the capacity is
+    /// `GROUPS_PER_CLUSTER_MAX`. Otherwise one node might get a replica of every group, so the capacity is
+    /// `GROUPS_PER_NODE_MAX`.
     pub(super) fn groups_max(&self, chosen: ChosenMembers<'_>) -> u32 {
         let used = u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
         let max = chosen.map_or(GROUPS_PER_NODE_MAX, |_| GROUPS_PER_CLUSTER_MAX);
@@ -58,6 +64,7 @@ impl System {
             .min(GROUPS_PER_KEYSPACE_MAX)
     }
 
+    /// Checks the keyspace's name, its numbers of groups and replicas, and the members that the leader chose.
     fn check(
         &self,
         wanted: &KeyspaceCreate,
@@ -71,7 +78,7 @@ impl System {
         if wanted.groups == 0 || wanted.groups > max {
             return Err(KeyspaceRefusal::BadGroupCount { max });
         }
-        // No group may have more voters than group 0 can have when a cluster is formed (`NODES_MAX`).
+        // A group starts with at most one voter per node, and at most `NODES_MAX` voters.
         let max = u16::try_from(self.nodes.len().min(NODES_MAX)).unwrap_or(u16::MAX);
         let is_fit = |nodes: &Vec<NodeId>| {
             let members = self.chosen_members(nodes);
@@ -85,8 +92,9 @@ impl System {
         Ok(())
     }
 
-    /// Checks the size limits on names, options and settings, which version 2 of the machine introduced. The limit on
-    /// names keeps the cluster map from growing too large.
+    /// Checks the size limits on names, options and settings, which version 2 of `System` introduced. The limit on the
+    /// total size of all names keeps the cluster map from growing too large. Exceeding it is reported as
+    /// `BadGroupCount` with a maximum of 0.
     pub(super) fn check_bounds(
         &self,
         wanted: &KeyspaceCreate,
@@ -149,8 +157,8 @@ impl System {
         last.max(self.deletions.last_group) + 1
     }
 
-    /// Creates a keyspace and its groups, unless `check` refuses the request. The caller must have checked that the
-    /// name is free.
+    /// Creates a keyspace and its groups, unless `check` refuses the request. `created` is the index of the log entry
+    /// that is being applied. The caller must have checked that the name is free.
     fn create(
         &mut self,
         created: Index,
@@ -195,7 +203,11 @@ impl System {
         KeyspaceCreated::Created(keyspace)
     }
 
-    /// Creates a keyspace and records its settings, unless a keyspace with that name already exists.
+    /// Creates a keyspace and records its settings, unless a keyspace with that name already exists. The parameter
+    /// `created` is the index of the log entry that is being applied.
+    ///
+    /// If a deleted keyspace had the same name, the era in the settings is raised as needed. The era is the high part
+    /// of the serial numbers that the groups hand out.
     fn create_with_settings(
         &mut self,
         created: Index,
@@ -243,8 +255,9 @@ impl System {
 
     /// Creates a keyspace whose groups have the members that the leader chose, and records these members.
     ///
-    /// If the request names no number of replicas, the groups may later grow to the default number. That applies from
-    /// `policies::VERSION` of the machine on.
+    /// `version` is the active version of `System`. It is at least 6, the first version with such commands. From
+    /// `policies::VERSION` on, the groups may later grow to the default number of replicas if the request names no
+    /// number.
     pub(super) fn create_with_members(
         &mut self,
         index: Index,
@@ -285,6 +298,8 @@ impl System {
         })
     }
 
+    /// Returns whether the existing `keyspace` was created with `options`. If it has no recorded settings, the options
+    /// of its first group are compared.
     fn has_options(&self, keyspace: &Keyspace, options: ExpectedOptions<'_>) -> bool {
         let ExpectedOptions::Both {
             asked,
@@ -307,9 +322,10 @@ impl System {
 /// Selects how the options of a request are compared with those of an existing keyspace of the same name.
 #[derive(Clone, Copy)]
 pub(super) enum ExpectedOptions<'a> {
-    /// The options are not compared, as in version 1 of the machine.
+    /// The options are not compared, as in version 1 of `System`.
     Ignored,
-    /// The options must match, either as the user gave them or with the defaults filled in.
+    /// One match is enough: either the options as the user gave them (`asked`), or the options with the defaults filled
+    /// in.
     Both {
         asked: &'a [u8],
         with_defaults: &'a [u8],
@@ -333,7 +349,7 @@ impl KeyDistribution {
 
 impl Apply<KeyspaceCreate> for System {
     type Output = KeyspaceCreated;
-    /// The output lists the keyspace's group ids, at up to five bytes each, and the names of the keyspace and its
+    /// Large enough for the keyspace's group ids, at up to five bytes each, and the names of the keyspace and its
     /// machine.
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
 

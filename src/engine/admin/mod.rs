@@ -2,12 +2,13 @@
 //! of each group, settings, roles and the audit log.
 //!
 //! `system` defines the state and lists the operations. Most other files implement the commands and queries for one
-//! part of that state. `recovery` is not part of the machine: it has the decision logic of `margay recover`.
+//! part of that state. `recovery` is not part of the machine. It has the decision logic of `margay recover`, the
+//! command that lets a group continue without its quorum.
 //!
 //! Invariants:
-//! * The machine is deterministic. Choices that depend on the live cluster, such as which nodes are reachable, are made
-//!   by the leader in `shard::control`, and written into the commands.
-//! * The machine can behave like each of its older versions, and can read and write their checkpoints.
+//! * The machine is deterministic. Some choices depend on the live cluster, for example on which nodes are reachable.
+//!   The leader makes those choices in `shard::control`, and writes them into the commands.
+//! * The machine can behave like each of its older versions, and can read and write their checkpoints (snapshots).
 
 mod access;
 mod audit;

@@ -2,6 +2,9 @@
 //! directory, a node with a new data directory takes over its number. A data directory is identified by its
 //! *incarnation*.
 //!
+//! In the protocol's types, a *place* is a node number. The command `PlaceChange` makes a replacement, `Placed`
+//! describes one, and the query `Places` lists them.
+//!
 //! Before version 6 of the machine, a replacement is stored in `System::replacements`, where it overrides a node of the
 //! genesis (the cluster's initial configuration). Since version 6, a replacement changes the node table, which has a
 //! row for each data directory. See the module `nodes`.
@@ -24,8 +27,7 @@ impl System {
         }
     }
 
-    /// Builds the node table from the genesis and `self.replacements`. Used until version 6 or later first stores a
-    /// table.
+    /// Builds the node table from the genesis and `self.replacements`. This is needed as long as no table is stored.
     pub(super) fn table_from_replacements(&self) -> Table {
         let mut table = Table {
             changed: Index::ZERO,
@@ -46,7 +48,8 @@ impl System {
         table
     }
 
-    /// Returns the node table in which the data directory `new` has taken over the number and the zone of `lost`.
+    /// Returns the node table in which the data directory `new` has taken over the node number and the failure zone of
+    /// `lost`. `since` is the index of the log entry that makes the replacement.
     ///
     /// Returns `None` in these cases:
     ///
@@ -103,6 +106,8 @@ impl Apply<PlaceChange> for System {
 impl Answer<Places> for System {
     type Output<'a> = Vec<Placed>;
 
+    /// Returns the replacements. Once a table is stored, the answer has all live nodes that were added after the
+    /// cluster was formed, including those that joined under a new number.
     fn answer(&self, _: Places, _: &View) -> Vec<Placed> {
         let Some(table) = &self.table else {
             let replacements = self.replacements.iter();

@@ -1,17 +1,17 @@
 //! Stores the node table in the state machine of group 0 (the metadata group), and validates and applies changes to it.
 //!
 //! The table has a row for each data directory, which is identified by its *incarnation*. When a node leaves or is
-//! removed or replaced, its row stays as a *tombstone*, in the state `Gone`. A replacement inherits the node number, so
-//! several rows can have the same number.
+//! removed or replaced, its row stays as a *tombstone*, in the state `Gone`. All other rows are *live*. A replacement
+//! inherits the node number, so several rows can have the same number.
 //!
-//! No table is stored until its first change under version 6 of the machine. Until then it is derived from the genesis
-//! (the cluster's initial configuration) and the recorded replacements. So an upgrade to version 6 needs no conversion
-//! of the state.
+//! The table is first stored when it changes under version 6 or later of the machine. Until then it is derived from the
+//! cluster's initial nodes and the recorded replacements. So an upgrade to version 6 needs no conversion of the state.
 //!
 //! Invariants:
 //! * A data directory has at most one row, and a tombstone never becomes a live row again.
 //! * Each node number has at most one live row.
-//! * The greatest node number stays in the table, so a joining node never gets a number that the table has had before.
+//! * A row with the greatest node number stays in the table, so a joining node never gets a number that was used
+//!   before.
 //! * The table has at least one live row.
 
 use super::system::System;
@@ -25,7 +25,8 @@ use margay_wire::genesis::{SHARDS_MAX, check_address, check_name};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of rows, chosen so that the table fits in one network frame. Beyond it, the tombstone with the
-/// lowest node number is dropped. If that node returns, it is still refused, but it is no longer told to exit.
+/// lowest node number is dropped. If the node of a dropped tombstone returns, the cluster still refuses it, but can no
+/// longer tell it to exit.
 /// Test: `old_tombstones_make_room`.
 const ROWS_MAX: usize = 1024;
 
@@ -52,7 +53,7 @@ impl System {
             .unwrap_or_else(|| self.table_from_replacements())
     }
 
-    /// Stores `table` as the current node table, and updates `nodes` to match it.
+    /// Stores `table` as the current node table, and sets `self.nodes` to its live rows.
     pub(super) fn put_table(&mut self, table: Table) {
         self.nodes = table.members().map(MapNode::from).collect();
         self.table = Some(table);
@@ -74,16 +75,19 @@ impl System {
 }
 
 impl Table {
+    /// Returns the live rows.
     pub(super) fn members(&self) -> impl Iterator<Item = &NodeRow> {
         self.rows.iter().filter(|row| !row.is_gone())
     }
 
+    /// Returns the row of a data directory, even if it is a tombstone.
     pub(super) fn row(&mut self, incarnation: Incarnation) -> Result<&mut NodeRow, NodeRefusal> {
         let mut rows = self.rows.iter_mut();
         rows.find(|row| row.incarnation == incarnation)
             .ok_or(NodeRefusal::NoSuchNode)
     }
 
+    /// Inserts `row` in order. Drops one tombstone if the table then exceeds `ROWS_MAX`.
     pub(super) fn add(&mut self, row: NodeRow) {
         let at = self.rows.partition_point(|it| it.node <= row.node);
         self.rows.insert(at, row);
@@ -94,6 +98,9 @@ impl Table {
         }
     }
 
+    /// Applies `change`, which is in the log entry at `index`. After an error the table may be partly changed.
+    ///
+    /// A kind of change that this binary does not handle is refused with `RulesNeeded`.
     fn change(&mut self, change: NodeChange, index: Index) -> Result<(), NodeRefusal> {
         use NodeState::{Active, Draining, Joining, Leaving};
         match change {
@@ -154,7 +161,8 @@ impl Table {
         Ok(row)
     }
 
-    /// Moves a node from any of the states `from` to the state `to`. Also succeeds if the node is already in `to`.
+    /// Moves a node from any of the states `from` to the state `to`. Also succeeds if the node is already in `to`. With
+    /// an empty `from`, the call therefore only checks that the node is in `to`.
     fn transition(
         &mut self,
         node: Incarnation,
@@ -216,10 +224,14 @@ impl Table {
         addresses.try_for_each(|new| self.require_free_address(&new.address, new.incarnation))
     }
 
-    /// Merges the rows that the surviving nodes know into the table, after a forced recovery of group 0 may have lost
-    /// changes. Then marks the data directories in `lost` as given up.
+    /// Repairs the table after a forced recovery, in which an operator let group 0 continue without its quorum. Group 0
+    /// may then have lost changes of the table.
     ///
-    /// Tombstones are merged first, so that a node that replaced another node finds its number free.
+    /// Merges in `rows`, which come from the surviving nodes' copies of the table. A live row that the table lacks is
+    /// added as `Joining`, or as a tombstone if its number is taken or the cluster is full. Tombstones are merged
+    /// first, so that a replacement finds its number free.
+    ///
+    /// Finally turns the live rows of the data directories in `lost` into tombstones, with the reason `GivenUp`.
     fn merge(
         &mut self,
         mut rows: Vec<NodeRow>,

@@ -3,13 +3,16 @@
 //!
 //! A placement has two parts. The *wanted* members are the nodes on which the group should have replicas. The *actual*
 //! members are those that the group's leader last reported. The leader of group 0 moves replicas until the two agree
-//! (see `shard::control::changes`). This file stores that leader's decisions.
+//! (see `shard::control::changes`). This file applies the commands that record its decisions.
 //!
-//! A placement is *unconfirmed* if it may be out of date. The group is then asked for its real members before any
-//! replica moves.
+//! A placement is *unconfirmed* if it may be out of date, for example if `Wanted::made_for` is `None`. The group is
+//! then asked for its current members before any replica moves.
 //!
 //! A group that was created before version 6 of the machine initially has no stored placement. Its first members then
 //! serve as an unconfirmed placement, so an upgrade to version 6 needs no conversion of the state.
+//!
+//! In a *forced recovery*, an operator lets a group continue without its quorum. A `Ballot` is the id of such a
+//! recovery.
 
 use super::nodes::Table;
 use super::policies;
@@ -29,17 +32,18 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Placements {
     /// The placement of each group, by group id.
     groups: shared::Map<u32, (Wanted, Actual)>,
-    /// The index of the last entry that passed a node's number to a new data directory.
+    /// The index of the last entry that replaced a node, by giving its node number to a new data directory.
     replaced: Index,
     /// The cluster-wide settings that have been set, by name.
     settings: shared::Map<String, u64>,
 }
 
 impl Placements {
-    /// Returns the initial state of a cluster that was formed with the rules (cluster version) `founded`.
+    /// Returns the initial state. `founded` is the feature version with which the cluster was formed.
     ///
-    /// If those rules could not move replicas, the setting `dead_after` starts as `never`. Otherwise an upgrade would
-    /// start to move replicas off dead nodes although no operator asked for that.
+    /// Versions before `Rules::MEMBERS` cannot move replicas. In a cluster that was formed with such a version, the
+    /// setting `dead_after` starts as `never`. Otherwise an upgrade would start to move replicas off dead nodes,
+    /// although no operator asked for that.
     pub(super) fn new(founded: Rules) -> Self {
         let mut settings = shared::Map::new();
         if founded < Rules::MEMBERS {
@@ -59,7 +63,8 @@ impl Placements {
     }
 }
 
-/// Returns the unconfirmed placement of a group that still has the members with which it was created.
+/// Returns the unconfirmed placement of a group that still has the members with which it was created. All of them are
+/// voters, so the second number in `counts` (the non-voting members) is 0.
 fn initial_placement(creation: &Creation) -> (Wanted, Actual) {
     let (mut wanted, mut actual) = (Wanted::default(), Actual::default());
     let members = creation.members.iter();
@@ -71,7 +76,8 @@ fn initial_placement(creation: &Creation) -> (Wanted, Actual) {
 }
 
 impl System {
-    /// Returns the wanted and actual members of a group, or `None` if the group does not exist.
+    /// Returns the wanted and actual members of a group, or `None` if the group does not exist. Without a stored
+    /// placement, group 0 gets an empty one, and any other group gets its initial one.
     fn record_of(&self, group: GroupId) -> Option<(Wanted, Actual)> {
         let known = self.placements.groups.get(&group.number()).cloned();
         let first = || self.groups.get(&group.number()).map(initial_placement);
@@ -93,7 +99,10 @@ impl System {
     }
 
     /// Stores the placements of a new keyspace's groups as confirmed, so that these groups need not be asked for their
-    /// members. `replicas` is the wanted number of voters, and `ballot` identifies the last forced recovery of group 0.
+    /// members. `replicas` is the wanted number of voters.
+    ///
+    /// `made_for` records the last forced recovery of group 0, which is `ballot`, and that of the new group, which has
+    /// had none.
     pub(super) fn confirm(&mut self, keyspace: &Keyspace, replicas: u16, ballot: Ballot) {
         for group in &keyspace.groups {
             if let Some((mut wanted, actual)) = self.record_of(*group) {
@@ -105,8 +114,8 @@ impl System {
         }
     }
 
-    /// Stores the node table that the entry at `index` has produced. If a node's number has passed to a new data
-    /// directory, all replicas of that node are lost, so they are marked to be created again.
+    /// Stores the node table that the entry at `index` has produced. If a node has been replaced by one with a new data
+    /// directory, its replicas are lost, and are marked to be created again.
     pub(super) fn change_table(&mut self, table: Table, index: Index) {
         let before = self.table().rows;
         let is_successor = |new: &&NodeRow| {
@@ -119,8 +128,8 @@ impl System {
         self.put_table(table);
     }
 
-    /// Adds `node` to `Wanted::renew`, the list of nodes that need a new replica, in group 0 and in each group that has
-    /// or wants a member there.
+    /// Adds `node` to `Wanted::renew`, the list of nodes that need a new replica. Does so for group 0, and for each
+    /// group that has or wants a member on `node`. Also sets `is_open`, which marks a change as in progress.
     fn renew_replicas(&mut self, node: NodeId, index: Index) {
         self.placements.replaced = index;
         for group in self.all_groups().collect::<Vec<_>>() {
@@ -138,7 +147,8 @@ impl System {
         }
     }
 
-    /// Returns a group's entry for the cluster map that clients receive. It lists the actual members.
+    /// Returns a group's entry for the cluster map that clients receive. The entry lists the actual members. Its
+    /// `incarnation` is the number of the group's forced recoveries.
     pub(super) fn map_entry_of(&self, creation: &Creation) -> DirectoryGroup {
         let known = self.placements.groups.get(&creation.group.number());
         let (mut members, recovery_count): (Vec<NodeId>, _) = match known {
@@ -172,6 +182,9 @@ impl Apply<PlacementsEdit> for System {
     type Output = ();
     const SINCE: u32 = 6;
 
+    /// Applies the edits in order. `Want` sets the wanted members, and `Close` records that the group has reached them.
+    /// Both are ignored if the wanted members have changed since the entry that the edit names. `Note` sets the actual
+    /// members if its report is newer than the stored one, and `Reset` sets them unconditionally.
     fn apply(&mut self, commit: Commit<PlacementsEdit>, context: &mut Context<Self>) {
         let has_policies = context.version() >= policies::VERSION;
         for (group, edit) in commit.command.0 {
@@ -221,6 +234,10 @@ impl Apply<SettingPut> for System {
 impl Answer<PlacementsRead> for System {
     type Output<'a> = PlacementList;
 
+    /// Returns the requested placements, together with the node table and the settings.
+    ///
+    /// `list.reshaped` is the index of the last entry that created or deleted a keyspace, or replaced a node. If the
+    /// query has a `reshaped` value that does not match it, the caller is out of date and gets all groups.
     fn answer(&self, query: PlacementsRead, _: &View) -> PlacementList {
         let mut list = PlacementList::default();
         list.reshaped = self.changed().max(self.placements.replaced);

@@ -1,11 +1,14 @@
-//! Stores the placement policies of groups in the state machine of group 0 (the metadata group). A group can have two:
+//! Stores the placement policies of groups in the state machine of group 0 (the metadata group). A group can have two
+//! policies:
 //!
 //! * Its *replica target* is the number of voters to which it grows as nodes join.
 //! * Its *preferred leader* is the node that should lead it.
 //!
 //! A group may have a single replica because an operator asked for that, or because the cluster had only one node. It
-//! may grow only in the second case. So a new group gets a replica target only if the request names no number of
-//! replicas. The leader of group 0 acts on the policies: see `shard::control::changes`.
+//! should grow only in the second case. So a new group gets a replica target only if the request to create it names no
+//! number of replicas.
+//!
+//! The leader of group 0 acts on the policies: see `shard::control::changes`.
 
 use super::system::System;
 use crate::limits::REPLICAS_DEFAULT;
@@ -18,7 +21,7 @@ use serde::{Deserialize, Serialize};
 /// The first version of the machine that has policies.
 pub(super) const VERSION: u32 = 13;
 
-/// The part of group 0's state from which [`Policies`] are read. Each map has at most one entry per group.
+/// The stored form of [`Policies`] in group 0's state. The maps are keyed by group id.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct StoredPolicies {
     /// The index of the last entry that changed a policy.
@@ -52,8 +55,8 @@ impl StoredPolicies {
     /// Removes the policies of a group that the entry at `index` deletes.
     pub(super) fn forget(&mut self, group: GroupId, index: Index) {
         let number = group.number();
-        // Leave `changed` alone if the group has no policy. Older versions have no policies, and their checkpoints
-        // could not store `changed`.
+        // Do not update `changed` if the group has no policy. This code also runs under versions before `VERSION`,
+        // whose snapshots cannot store `changed`.
         if self.replica_targets.contains_key(&number)
             || self.preferred_leaders.contains_key(&number)
         {
@@ -66,6 +69,7 @@ impl StoredPolicies {
 impl Answer<PoliciesRead> for System {
     type Output<'a> = Option<Policies>;
 
+    /// Returns the policies, or `None` if the caller already has them: `known` is the `changed` index that it saw last.
     fn answer(&self, PoliciesRead(known): PoliciesRead, _: &View) -> Option<Policies> {
         let stored = &self.policies;
         (stored.changed != known).then(|| {

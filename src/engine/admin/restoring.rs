@@ -1,11 +1,12 @@
-//! Creates keyspaces that are restored from a backup, in the state machine of group 0 (the metadata group).
+//! Creates keyspaces that are restored from a backup, in the state machine of group 0 (the metadata group). A keyspace
+//! is a named set of Raft groups.
 //!
 //! A group hands out serial numbers, such as fencing tokens and the versions of keys. The high part of these numbers is
 //! the *era*. A restored keyspace opens for clients in a later era, so that its numbers stay above the earlier ones.
 //!
-//! The request names the backed-up state of each group by its hash. That hash and the era form the group's *seed*, and
-//! the group waits until it receives that state. A group without a named state begins empty. Group 0 does not track the
-//! progress of a restore, because only the groups themselves know it.
+//! The request names the backed-up state of each group by its hash. That hash and the opening era form the group's
+//! *seed*. The group waits until it receives the state with that hash. A group for which the request has no hash begins
+//! empty. Group 0 does not track the progress of a restore, because only the groups themselves know it.
 
 use super::eras;
 use super::keyspace_creation::KeyDistribution;
@@ -61,16 +62,16 @@ impl System {
 
     /// Returns the era in which a restored keyspace opens for clients.
     ///
-    /// Any other keyspace, existing or deleted, may be the original or an earlier restore of the same data. The era
-    /// must therefore be above the eras of all of them.
+    /// The era must be above the eras of all other keyspaces, existing or deleted. Any of them may be the original of
+    /// the backup, or an earlier restore of it.
     ///
-    /// The exception is that keyspaces from one run of the restore command hold different data, and may share an era.
-    /// `restore.beside` names one of them. Its first era is reused if that is high enough, ignoring all existing
-    /// keyspaces with the same first era.
+    /// There is one exception. The keyspaces that one run of the restore command creates hold different data, so they
+    /// may share an era. `restore.beside` names such a keyspace, and its era is reused if it is high enough. That check
+    /// ignores the existing keyspaces that began in the same era.
     ///
-    /// The keyspace starts `CLOSED_ERAS` eras earlier, closed to clients, so that a forced recovery (which advances the
-    /// era by one) does not open it. The closed eras may overlap with the eras of other keyspaces, because no client
-    /// gets a fencing token in them.
+    /// Until it opens, the keyspace runs `CLOSED_ERAS` eras below the opening era. The gap is needed because a forced
+    /// recovery after the loss of a quorum advances the era by one, and must not open the keyspace. The eras in the gap
+    /// may overlap with those of other keyspaces, because no client gets a fencing token in them.
     fn opening_era(&self, restore: &KeyspaceRestore) -> u32 {
         let own = self.eras.next_era_for(&restore.asked.name).max(restore.era);
         let least = own
@@ -92,6 +93,7 @@ impl System {
             .unwrap_or_else(|| above_all_but(None))
     }
 
+    /// Returns the era in the settings with which the keyspace `name` was created, or 0 if it has no such settings.
     fn first_era_of(&self, name: &str) -> u32 {
         let settings = self
             .creation_settings
@@ -114,6 +116,8 @@ impl Apply<RestorePlace> for System {
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
     const SINCE: u32 = 9;
 
+    /// Creates the keyspace and gives its groups their seeds. In the command, `restore` is the operator's request, and
+    /// `place` has the settings and the members that the leader chose.
     fn apply(
         &mut self,
         commit: Commit<RestorePlace>,

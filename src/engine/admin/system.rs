@@ -1,35 +1,34 @@
 //! The state machine of group 0, the Raft group that replicates the cluster's own metadata: its nodes, keyspaces and
-//! groups. This file defines the state, lists all operations, and implements the simple ones.
+//! groups. A keyspace is a named set of Raft groups. This file defines the state, lists all operations, and implements
+//! the simple ones.
 //!
-//! The machine starts from the *genesis*, the cluster's initial configuration. It does not create replicas itself. It
-//! records each new group, and the nodes query these records:
+//! The machine starts from the cluster's initial configuration (`Founding`). It does not create replicas itself:
 //!
-//! ```text
-//!   genesis (options) ──> nodes
-//!   KeyspaceCreate    ──> keyspace ──> n groups with the next n ids, each with its first members
-//!                                          │
-//!   Creations { above } <──────────────────┘   a node creates its replicas of these groups, in the same order
-//! ```
+//! 1. A command such as `KeyspaceCreate` records a keyspace and its groups. Each group gets the next id, and its first
+//!    members.
+//! 2. Each node uses the query `Creations` to list the groups that were created after a given log index.
+//! 3. The node creates its own replicas of these groups, in the same order.
 //!
 //! The versions of the machine added the following:
 //!
-//! * Version 2 limits the size of a keyspace's settings, and of the names that every cluster map for clients contains.
-//!   It also records the settings with which groups start, and the machine versions that all nodes support.
+//! * Version 2 limits the size of a keyspace's settings, and the total size of all names. It records the settings with
+//!   which groups start. It also records which version of each application state machine all nodes support.
 //! * Version 3 can spread the keys of a keyspace over its groups. Each key belongs to a *slot*, and each slot to a
 //!   group.
-//! * Version 4 deletes keyspaces, and gives groups a *stamp* that distinguishes groups with the same id: see
-//!   `deletions`.
+//! * Version 4 deletes keyspaces. It also gives groups a *stamp*, which tells them apart if group 0 loses entries and
+//!   assigns an id twice: see `deletions`.
 //! * Version 6 lets the nodes and the members of groups change: see `nodes` and `placements`.
 //! * Version 7 keeps the fencing tokens of a re-created keyspace above the earlier ones: see `eras`.
 //! * Version 9 restores keyspaces from backups: see `restoring`.
 //! * Version 10 stores roles and an audit log: see `access` and `audit`.
-//! * Version 11 shares the audit log fairly among operators, and records the times of backups: see `backup_times`.
-//! * Version 13 stores replica targets and preferred leaders: see `policies`.
+//! * Version 11 shares the capacity of the audit log fairly among operators, and records the times of backups: see
+//!   `backup_times`.
+//! * Version 13 stores the number of voters to which a group should grow, and its preferred leader: see `policies`.
 //!
 //! Invariants, as long as group 0 loses no committed entries:
 //! * Group ids are assigned in ascending order and never reused.
-//! * The index at which a group was created never changes. So once a node has handled all creations up to an index of
-//!   group 0, no further group appears at that index or a lower one.
+//! * The index at which a group was created never changes. A node that has handled all creations up to some index
+//!   therefore only needs to ask for later ones.
 
 use super::access::Grants;
 use super::audit::Audit;
@@ -69,15 +68,15 @@ pub struct System {
     pub(super) nodes: Vec<MapNode>,
     /// The nodes with which the cluster was formed.
     pub(super) founders: Vec<MapNode>,
-    /// The node table. `None` until the first change of the nodes under version 6 or later.
+    /// The table of current and former nodes. `None` until the nodes first change under version 6 or later.
     pub(super) table: Option<Table>,
     pub(super) keyspaces: shared::Map<String, Keyspace>,
     /// The groups by id, which is also the order of creation.
     pub(super) groups: shared::Map<u32, Creation>,
-    /// The options and settings with which each keyspace was created, by name. Keyspaces that version 1 created have no
-    /// entry.
+    /// The options and settings with which each keyspace was created, by name. A keyspace that was created by
+    /// `KeyspaceCreate`, the command of version 1, has no entry.
     pub(super) creation_settings: shared::Map<String, CreationSettings>,
-    /// For each state machine that keyspaces use, by name: the version that all nodes support.
+    /// The version of each application state machine that all nodes support, by the machine's name.
     pub(super) machines: shared::Map<String, u32>,
     /// The assignment of slots to groups for each keyspace, by name. A keyspace that stores all keys in its first group
     /// has no entry.
@@ -99,6 +98,8 @@ pub struct System {
     pub(super) policies: StoredPolicies,
 }
 
+// Assigns each command and query its id. `residual` declares that the machine serialises its own state, which the
+// module `checkpoint` does.
 operations! { System {
     command 1 KeyspaceCreate;
     command 3 KeyspaceFound;
@@ -144,7 +145,7 @@ operations! { System {
 pub const SETTINGS_BYTES_MAX: usize = crate::limits::OPTIONS_BYTES_MAX;
 /// The maximum total size of the names of all keyspaces and their machines, in bytes. The cluster map for clients
 /// contains these names and all groups, and must fit in one frame. A keyspace that would exceed the limit is refused
-/// with `BadGroupCount`, with a maximum of 0.
+/// with `BadGroupCount { max: 0 }`.
 /// Test: `options_and_names_have_a_bound`.
 pub const NAMES_BYTES_MAX: usize = 256 << 10;
 
@@ -180,6 +181,8 @@ impl Machine for System {
 impl Apply<MachinesRaise> for System {
     type Output = ();
 
+    /// Records that all nodes support the given versions of application state machines. A recorded version is never
+    /// lowered.
     fn apply(&mut self, commit: Commit<MachinesRaise>, _: &mut Context<Self>) {
         for (name, version) in commit.command.machines {
             let known = self.machines.get_or_insert_with(&name, || version);
@@ -191,6 +194,7 @@ impl Apply<MachinesRaise> for System {
 impl Answer<BirthSettings> for System {
     type Output<'a> = Option<Vec<u8>>;
 
+    /// Returns the encoded settings with which a keyspace was created.
     fn answer(&self, query: BirthSettings, _: &View) -> Option<Vec<u8>> {
         let creation_settings = self.creation_settings.get(&query.keyspace);
         creation_settings.map(|creation_settings| creation_settings.settings.clone())
@@ -246,6 +250,7 @@ impl Answer<Creations> for System {
 impl Answer<Directory> for System {
     type Output<'a> = DirectoryAnswer;
 
+    /// Returns the nodes, keyspaces and groups for the cluster map that clients receive.
     fn answer(&self, _: Directory, _: &View) -> DirectoryAnswer {
         DirectoryAnswer {
             nodes: self.nodes.clone(),

@@ -12,9 +12,10 @@ pub enum Exit {
     Bug = 1,
     /// The command line is not valid.
     Usage = 2,
-    /// The configuration, the data directory or the version was refused.
+    /// The configuration, the data directory or a version is not usable, or the host lacks something that is needed.
     Configuration = 3,
-    /// The cluster was not reached, or did not answer in time and changed nothing.
+    /// The cluster could not be reached, or the request timed out without changing anything. Some other failures use
+    /// this code too, such as a node of `margay dev` that ends unexpectedly.
     NotReached = 4,
     /// The cluster refused the request. The reason is printed.
     Refused = 5,
@@ -22,16 +23,16 @@ pub enum Exit {
     OutcomeUnknown = 6,
     /// The condition that the command checked is false.
     ConditionFalse = 10,
-    /// Server: the data directory is in use, belongs to another cluster, or is no longer a member of its own cluster.
+    /// Server: this process may not use the data directory. For example, the directory is locked by another process,
+    /// belongs to another cluster, or belongs to a node that was removed from its cluster.
     DirectoryLocked = 20,
     /// Server: both copies of the node's manifest (the file that stores its identity) are damaged.
     IdentityDamaged = 21,
-    /// Server: a durable write failed.
+    /// Server: a durable write failed, the data directory has disappeared, or the disk is too small for the logs.
     LogDeviceFailed = 22,
     /// Server: io_uring is not available.
     IoUringUnavailable = 23,
-    /// Server: the node's replica of group 0 (the cluster's metadata) computed a different result than most other
-    /// replicas.
+    /// Server: this node's replica of the cluster's metadata computed a different result than most other replicas.
     ReplicaDiverged = 24,
 }
 

@@ -1,9 +1,8 @@
-//! Holds the texts that `margay explain` prints for each message code. They are written for an operator who is on call
-//! and has just been alerted.
+//! Holds the texts that `margay explain` prints for each message code. The texts are written for an on-call operator
+//! who has just been alerted.
 //!
-//! Each group of related codes has its own file. The texts describe this version of Margay, so a commit that makes a
-//! text untrue must also correct it. A test checks that the settings, options, subcommands and codes that the texts
-//! mention exist.
+//! Each submodule holds the texts of related codes. A commit that changes the behaviour that a text describes must also
+//! update the text. A test checks that the texts mention only existing settings, options, subcommands and codes.
 
 mod backup;
 mod cluster;
@@ -46,7 +45,8 @@ pub struct Explanation {
     pub remedy: &'static str,
     /// Mistakes to avoid.
     pub avoid: &'static str,
-    /// Related settings, options, subcommands, table columns, process limits and codes.
+    /// The names of related items for the operator to look up: settings, options, subcommands, table columns, process
+    /// limits and other codes.
     pub concerns: &'static [&'static str],
 }
 

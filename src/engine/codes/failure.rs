@@ -1,5 +1,6 @@
-//! Defines the error message of a failed command. Every message has the same parts: a code with its title, the facts,
-//! the remedies, and the command that explains the code.
+//! Defines the error message of a failed command. A message has up to four parts: a code with its title, *facts*
+//! (key-value pairs that describe the failure), *remedies* (the `do` lines), and the command that explains the code
+//! (the `more` line).
 //!
 //! ```text
 //! margay: M114 the data directory belongs to another cluster
@@ -13,15 +14,15 @@ use super::{Code, Exit, program};
 use std::error::Error;
 use std::fmt;
 
-/// An error for the user, with a message code, facts (key-value pairs) and remedies. It is printed once, when the
-/// command gives up.
+/// An error for the user, with a message code, facts (key-value pairs) and remedies. `Display` formats the whole
+/// message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     code: Code,
     facts: Vec<(&'static str, String)>,
 }
 
-/// The key under which remedies are stored among the facts, and printed.
+/// The key of a remedy. Remedies are stored in `Failure::facts` with this key, and are printed like facts.
 const REMEDY: &str = "do";
 
 /// The key for the command that explains the code.

@@ -1,6 +1,7 @@
 //! Puts the name of this program into the commands that messages suggest to the user.
 //!
-//! The texts are written with `margay`, but a server that is built with its own state machines has a different name.
+//! The messages spell commands as `margay ...`. But an application can build its own server binary under another name,
+//! and the suggested commands must then use that name.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -22,12 +23,12 @@ fn started_as() -> &'static str {
     STARTED_AS.get().map_or(DEFAULT_NAME, String::as_str)
 }
 
-/// Replaces `margay` in the commands of a text with the name that this program was started with.
+/// Returns `text` with the `margay` of each command replaced by `argv[0]`, including any directory.
 pub fn rename_commands(text: &str) -> String {
     renamed(text, started_as())
 }
 
-/// Replaces `margay` like [`rename_commands`], but omits the directory of the program, as usage lines do.
+/// Returns `text` with the `margay` of each command replaced by the program's file name, without its directory.
 pub fn short_commands(text: &str) -> String {
     renamed(text, name())
 }
@@ -38,12 +39,14 @@ pub fn name() -> &'static str {
     name.unwrap_or(DEFAULT_NAME)
 }
 
+/// Returns `text` with the `margay` of each command replaced by `name`.
 fn renamed(text: &str, name: &str) -> String {
     let mut renamed = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, behind)) = rest.split_once(DEFAULT_NAME) {
         renamed += before;
-        // A path may also contain the word `margay`, and must stay unchanged.
+        // `margay` counts as a command only if it starts a word and a space follows. This leaves paths such as
+        // `/margay/data` unchanged.
         let last = renamed.chars().next_back();
         let begins = last.is_none_or(|last| last.is_whitespace() || last == '`');
         let is_command = begins && behind.starts_with(' ');

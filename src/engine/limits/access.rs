@@ -1,5 +1,5 @@
-//! Defines the limits of the audit log and of the sessions of one principal (the name in a client's certificate), and
-//! the threshold at which a group is reported as full.
+//! Defines the limits of the audit log, the limit on the sessions of one principal, and the threshold at which a group
+//! is reported as full. A *principal* is the name in a client's certificate.
 
 /// Maximum number of records in a cluster's audit log. At the limit, the principal with the most records loses its
 /// oldest record. Before version 11 of the cluster's metadata machine, the oldest record of all is dropped instead.
@@ -11,8 +11,8 @@ pub const AUDIT_RECORDS_MAX: u64 = 4_096;
 pub const AUDIT_WAITING_MAX: usize = 256;
 /// Time after which a node resends the audit records that group 0 has not stored.
 pub const AUDIT_REPEAT_NS: u64 = 1_000_000_000;
-/// A principal must leave `1 / SESSIONS_RESERVED_SHARE` of a group's session limit to other principals. Its further
-/// sessions are refused with `TooManySessions`.
+/// One principal may have at most a group's session limit, minus `1 / SESSIONS_RESERVED_DIVISOR` of that limit. This
+/// leaves sessions for other principals. Further sessions are refused with `TooManySessions`.
 /// Test: `one_principal_cannot_take_all_sessions_of_a_group`.
 pub const SESSIONS_RESERVED_DIVISOR: u32 = 4;
 /// `margay health` reports a group as full when its state has reached this fraction of any of the state machine's

@@ -1,11 +1,11 @@
 //! Defines the limits and timeouts of backups.
 //!
 //! For a backup, the leader of each group *pins* a checkpoint (snapshot): it keeps the checkpoint until the backup has
-//! fetched it. To save all groups at a single point in time, the leaders also briefly stop appending entries. The
-//! timeouts ensure that a backup that has died does not hold up a group.
+//! fetched it. To save all groups at a single point in time, the leaders also *hold*: they briefly stop appending
+//! entries. The timeouts ensure that a crashed backup does not block a group.
 
-/// Maximum number of checkpoints that a shard pins for backups. A further pin waits, so a backup that needs more pins
-/// cannot save all groups at a single point in time.
+/// Maximum number of checkpoints that a shard pins for backups. A further pin has to wait until an earlier one ends. So
+/// a backup that needs more pins on one shard cannot save all groups at a single point in time.
 /// Test: `pins_are_limited_and_end_by_themselves`.
 pub const BACKUP_PINS_MAX: usize = 2_048;
 
@@ -13,18 +13,16 @@ pub const BACKUP_PINS_MAX: usize = 2_048;
 /// Test: `pins_are_limited_and_end_by_themselves`.
 pub const BACKUP_PIN_TIMEOUT_NS: u64 = 30_000_000_000;
 
-/// Maximum time for which a leader stops appending entries, so that a backup can save all groups at a single point in
-/// time.
+/// Maximum duration of a hold, during which a leader appends no entries.
 /// Test: `a_hold_ends_by_itself`.
 pub const BACKUP_HOLD_NS: u64 = 500_000_000;
 
-/// Before a backup stops a leader's appends, it asks the leader to prepare. The leader then postpones its own
-/// checkpoints for up to this long.
+/// Maximum time for which a leader postpones its regular checkpoints after a backup has asked it to prepare for a hold.
 /// Test: `a_leader_that_prepares_puts_its_own_checkpoints_off_for_a_while`.
 pub const BACKUP_QUIET_NS: u64 = 5_000_000_000;
 
-/// Time for which a backup waits for another member to send a log entry that is unreadable on this node. This concerns
-/// entries that the state machine keeps as part of its state.
+/// A state machine may keep log entries as part of its state. If such a *kept entry* is unreadable on this node, a
+/// backup waits this long for another member to send a copy.
 /// Test: `a_backup_ends_if_no_member_has_a_damaged_entry`.
 pub const BACKUP_REPAIR_TIMEOUT_NS: u64 = 2 * super::KEPT_REPAIR_TIMEOUT_NS;
 

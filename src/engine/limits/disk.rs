@@ -6,14 +6,15 @@
 pub const DISK_BUDGET_PERCENT: u64 = 90;
 /// Largest I/O that counts as a single operation. Storage volumes count a larger I/O as several operations.
 pub const DISK_OPERATION_BYTES: u64 = 256 << 10;
-/// Burst allowance: the bandwidth budget of this period may be spent at once, so that a chunk of a checkpoint
-/// (snapshot) does not delay the next write of the log.
+/// A node may spend this much time's worth of its bandwidth in one burst. The burst keeps the write of a chunk of a
+/// checkpoint (snapshot) from delaying the next write of the log.
 pub const DISK_BURST_NS: u64 = 10_000_000;
-/// A node that has exceeded its disk budget slows down to compensate for at most this long.
+/// Maximum *debt*: the time for which a node must slow down to make up for I/O beyond its disk budget. Any further
+/// excess is forgotten.
 /// Test: `what_was_overdrawn_is_forgotten_soon`.
 pub const DISK_DEBT_NS_MAX: u64 = 1_000_000_000;
-/// Maximum time for which a write of the log is held back to stay within the budget. A third of the election timeout
-/// applies instead if that is shorter. If the budget requires a longer wait, commands are refused with `Overloaded`.
+/// Maximum time for which a write of the log is held back to stay within the budget. The maximum is also capped at a
+/// third of the election timeout. If the budget requires a longer wait, commands are refused with `Overloaded`.
 /// Test: `a_budget_that_is_far_too_low_refuses_load_and_causes_no_election`.
 pub const WRITE_HOLD_NS_MAX: u64 = 100_000_000;
 /// A write counts as delayed if it waits this long for the budget, or takes this long on the device.

@@ -6,10 +6,10 @@
 /// lines are only counted.
 /// Test: `a_flood_of_commands_is_cut_short_and_counted`.
 pub const JOURNAL_LINES_MAX: u32 = 100;
-/// The period to which the journal's limit of lines applies.
+/// The period in which a shard writes at most `JOURNAL_LINES_MAX` lines with the same message code.
 pub const JOURNAL_WINDOW_NS: u64 = 10_000_000_000;
-/// Maximum number of pending summaries. A summary combines the same event in several groups into one journal line.
-/// Further events are counted as omitted lines.
+/// A *summary* is one journal line that reports the same event for several groups. This is the maximum number of
+/// summaries that wait to be written. An event that needs a further summary is only counted.
 pub const JOURNAL_SUMMARIES_MAX: usize = 128;
 /// Maximum number of operator commands whose outcome the journal waits for. At the limit, the oldest command is logged
 /// without its outcome.

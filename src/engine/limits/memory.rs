@@ -1,7 +1,8 @@
 //! Defines the watermarks of a node's memory use, and the timing of the node's reactions to them.
 //!
-//! The kernel would kill a node that exceeds its memory limit, so the node reacts in stages before that. Each *mark* is
-//! a percentage of the limit. Two of the reactions concern the states of the node's state machines:
+//! The kernel would kill a node that exceeds its memory limit, so the node reacts in stages before that. Each watermark
+//! (*mark*) is a percentage of the limit. A *state* is the data of one group's state machine. The reactions include
+//! these:
 //!
 //! * To *repack* a state is to allocate it afresh, which removes fragmentation.
 //! * To *unload* a state is to drop it from memory until there is enough memory to load it again.
@@ -21,15 +22,16 @@ pub const REPACK_TIMEOUT_NS: u64 = 5_000_000_000;
 pub const REPACK_PAUSE_NS_MIN: u64 = 30_000_000_000;
 /// Maximum pause between two repacking passes. See [`REPACK_PAUSE_NS_MIN`].
 pub const REPACK_PAUSE_NS_MAX: u64 = 86_400_000_000_000;
-/// A checkpoint (snapshot) is allowed a certain amount of extra memory while it is written. Once that is used up, its
-/// group accepts commands that grow the state only at this rate, and refuses the rest with `Overloaded`.
+/// The rate at which a slowed group accepts commands that grow its state. Further such commands are refused with
+/// `Overloaded`. A group is *slowed* when the checkpoint (snapshot) that it is writing has used up its allowance of
+/// extra memory.
 /// Test: `a_checkpoint_that_takes_much_memory_slows_only_its_own_group`.
 pub const SLOWED_BYTES_PER_SECOND: u64 = 1 << 20;
 /// Memory use from which `margay health` shows a warning.
 /// Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_LOW_PERCENT: u64 = 80;
 /// Memory use from which the node counts as full. A group refuses commands that grow its state with `NoSpace` if its
-/// leader is full, or if the members that are not full are no quorum.
+/// leader is full. It also refuses them if so many members are full that the others do not form a quorum.
 /// Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_FULL_PERCENT: u64 = 90;
 /// A node hands over its leaderships when its memory has been full for this long, provided that another node has free
@@ -37,28 +39,30 @@ pub const MEMORY_FULL_PERCENT: u64 = 90;
 /// Test: `a_leader_stays_while_its_memory_wavers_at_the_mark`.
 pub const FULL_MEMORY_HAND_OVER_NS: u64 = 2_000_000_000;
 /// Memory use from which state machines are informed that memory is tight. They need to know, because even a command
-/// that deletes or takes items may allocate memory before it frees any.
+/// that removes data may allocate memory before it frees any.
 /// Test: `a_store_frees_its_history_before_it_deletes_more_while_memory_is_tight`.
 pub const MEMORY_TIGHT_PERCENT: u64 = 92;
 /// Memory use from which the node counts as exhausted: followers stop applying entries, and no state is loaded. Group 0
 /// (the cluster's metadata) keeps applying its entries.
 ///
-/// The gap above `MEMORY_FULL_PERCENT` lets all replicas apply the commands that a leader accepted below that mark, and
-/// the deletions that follow them.
+/// This mark is higher than `MEMORY_FULL_PERCENT`, so that followers can still apply the commands that their leader
+/// accepted before it became full. The gap also leaves memory for applying deletions.
 /// Test: `an_exhausted_follower_unloads_and_returns`.
 pub const MEMORY_EXHAUSTED_PERCENT: u64 = 94;
 /// Memory use from which leaders also stop applying entries, except in group 0. This mark is reached if the accepted
 /// commands need more memory than could be predicted.
 /// Test: `a_leader_that_is_about_to_be_killed_drops_its_state`.
 pub const MEMORY_CRITICAL_PERCENT: u64 = 97;
-/// When memory is exhausted, a node first shrinks the cache of each log to `1 / SHRUNK_CACHE_SHARE` of its normal size.
+/// When memory is exhausted, a node first shrinks the cache of each log to `1 / SHRUNK_CACHE_DIVISOR` of its normal
+/// size.
 /// Test: `an_exhausted_node_gives_up_the_cache_of_its_log_and_does_not_grow_into_it`.
 pub const SHRUNK_CACHE_DIVISOR: usize = 8;
 /// Ticks between the unloading of two states while memory stays exhausted. Freed memory takes a moment to show in the
 /// measurement.
 pub const UNLOAD_TICKS: u64 = 150;
-/// Before a follower receives the leader's state, it unloads its own state if that has at least this size, however much
-/// memory is free. This threshold does not apply to group 0 (the cluster's metadata).
+/// A *refill* replaces a follower's state with a checkpoint from the leader. If the old state has at least this size,
+/// the follower unloads it first, even if plenty of memory is free. This threshold does not apply to group 0 (the
+/// cluster's metadata).
 pub const UNLOADED_FOR_REFILL_BYTES: u64 = 16 << 20;
 /// Minimum time before an unloaded state is loaded again.
 pub const RELOAD_PAUSE_NS: u64 = 5_000_000_000;
@@ -68,9 +72,11 @@ pub const RELOAD_PAUSE_NS: u64 = 5_000_000_000;
 pub const RELOAD_BACKOFF_NS_MIN: u64 = 10_000_000_000;
 /// Maximum backoff before a state that did not fit is loaded again. See [`RELOAD_BACKOFF_NS_MIN`].
 pub const RELOAD_BACKOFF_NS_MAX: u64 = 600_000_000_000;
-/// Ticks between two checks for states that have shrunk.
+/// Ticks between two checks for states that have shrunk. Such a state may get a new checkpoint, which takes less memory
+/// to load than the old one.
 pub const SHRINK_TICKS: u64 = 300;
-/// Ticks between two updates of the amount of memory that state machines ask the node to keep free.
+/// State machines can ask the node to keep a reserve of memory free. The node updates the size of that reserve at this
+/// interval, in ticks.
 pub const RESERVE_TICKS: u64 = 5;
 /// Ticks between two cleanups, in which a state machine frees data because disk space or memory is short.
 pub const CLEANUP_TICKS: u64 = 200;
@@ -82,10 +88,10 @@ pub const CLEANUP_DELAY_TICKS: u64 = 300;
 /// this time, another heavy command is accepted only if both fit below `MEMORY_FULL_PERCENT`.
 /// Test: `near_the_marks_a_heavy_command_is_measured_before_the_next_one`.
 pub const GROWTH_UNMEASURED_TICKS: u64 = 15;
-/// For this many ticks after a command that allocated much memory, memory counts as tight if another such command would
-/// reach `MEMORY_TIGHT_PERCENT`.
+/// Ticks for which a node remembers the size of a heavy command. During this time, memory counts as tight if another
+/// command of that size would take the use to `MEMORY_TIGHT_PERCENT`.
 pub const GROWTH_REMEMBERED_TICKS: u64 = 1_000;
-/// Estimated memory cost of keeping one checkpoint available for a backup.
+/// Estimated memory cost of a *pin*, which keeps one checkpoint available for a backup.
 pub const PIN_BYTES: u64 = 64 << 10;
 
 /// The memory use and the memory limit of a process.
@@ -104,6 +110,7 @@ pub struct MemoryUse {
 /// The highest watermark that the memory use has reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum MemoryMark {
+    /// The use is below `MEMORY_LOW_PERCENT`.
     #[default]
     Free,
     Low,

@@ -6,7 +6,8 @@ use std::time::Duration;
 /// without a request, so a health probe can always connect.
 /// Test: `idle_connections_and_a_reader_that_never_reads_lock_nobody_out`.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
-/// A connection is closed this long after its last request began, whether it sends slowly, reads slowly or is idle.
+/// A connection is closed this long after its last request began. This applies to an idle client, and also to one that
+/// is still sending or reading slowly.
 pub const HTTP_IDLE: Duration = Duration::from_secs(10);
 /// Maximum size of a request line with its headers. A larger request is refused with status 431.
 pub const HTTP_HEAD_BYTES_MAX: usize = 16 << 10;
@@ -14,7 +15,8 @@ pub const HTTP_HEAD_BYTES_MAX: usize = 16 << 10;
 /// the status page queries, and a few for the server itself.
 pub const HTTP_DESCRIPTORS: usize = HTTP_CONNECTIONS_MAX + 2 * 64 + 8;
 
-/// Pause between two polls of a shard's state. A shard is not polled again until it has answered.
+/// Pause between two polls, in which the HTTP thread asks a shard (a core of the node) for its counters. A shard is not
+/// polled again until it has answered.
 pub const SHARD_POLL_PAUSE: Duration = Duration::from_millis(500);
 /// A shard counts as hung when it has not answered for this many poll intervals.
 /// Test: `all_routes_answer_while_a_shard_hangs`.
@@ -24,8 +26,8 @@ pub const SHARD_POLLS_MISSED_MAX: u32 = 6;
 pub const PEER_SILENT_TICKS: u64 = 300;
 /// Time for which a metrics response is cached. It is also the time that the shards have to report their metrics.
 pub const METRICS_CACHE_TIME: Duration = Duration::from_secs(1);
-/// Maximum number of keyspaces that have their own metric series. The fullest keyspaces are chosen, and the others are
-/// only counted.
+/// Maximum number of keyspaces that have their own metric series. The keyspaces that are closest to their limits are
+/// chosen, and the others are only counted.
 /// Test: `only_the_fullest_keyspaces_have_series`.
 pub const METRICS_KEYSPACES_MAX: usize = 100;
 /// Pause between two samples of the free disk space and of the process's resource use.
@@ -36,7 +38,7 @@ pub const USAGE_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The time between two points in the charts of the status page.
 pub const CHART_STEP: Duration = Duration::from_secs(2);
-/// Maximum number of points in a chart, which covers five minutes. Older points are dropped.
+/// Maximum number of points in a chart. This many points cover five minutes. Older points are dropped.
 /// Test: `a_chart_has_rates_and_forgets_the_oldest`.
 pub const CHART_POINTS_MAX: usize = 150;
 /// Time for which the status page caches the state of the cluster. The time grows by one millisecond for each group in

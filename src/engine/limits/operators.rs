@@ -1,6 +1,7 @@
 //! Defines the limits of requests from operators.
 
-/// Maximum number of replicas in one page of a status response. The other replicas follow on later pages.
+/// Maximum number of groups in one page of a status response, which describes a node's replica of each. The other
+/// groups follow on later pages.
 /// Test: `a_page_has_so_many_groups_whatever_is_asked`.
 pub const GROUPS_PER_STATUS_MAX: usize = 1_024;
 /// Maximum number of scatter-gather queries in progress, which collect an answer from every shard of a node. More are
@@ -16,7 +17,7 @@ pub const GATHER_TIMEOUT_TICKS: u64 = 100;
 /// refused with `Overloaded`.
 /// Test: `founders_who_wait_are_bounded`.
 pub const WAITING_BOOTSTRAPS_MAX: usize = 64;
-/// Maximum size of the options of a group's state machine. A change to larger options is refused with `BadRequest`. For
-/// a new keyspace, see `admin::system::SETTINGS_BYTES_MAX`.
+/// Maximum size of the options of an existing group's state machine. A change to larger options is refused with
+/// `BadRequest`. A new keyspace is limited by `admin::system::SETTINGS_BYTES_MAX` instead.
 /// Test: `options_are_refused_with_a_reason`.
 pub const OPTIONS_BYTES_MAX: usize = 64 << 10;

@@ -2,6 +2,9 @@
 //!
 //! A forced recovery lets a group go on without its quorum, so it can lose acknowledged writes. The operator must
 //! accept each kind of loss with a flag of `margay recover apply`. If a flag is missing, the refusal names it.
+//!
+//! A *survivor* is a replica on a reachable node, and its `remains` describe its log and its state. A *silent* node is
+//! unreachable, and may have a voter of the group. Group 0 (`GroupId::SYSTEM`) stores the cluster's metadata.
 
 use super::group_survivors::GroupSurvivors;
 use super::nodes::Nodes;
@@ -23,8 +26,8 @@ pub struct RecoveryOptions {
     pub may_lose_committed: bool,
     /// Whether a group with no surviving replica may restart without any data (`--empty`).
     pub may_start_empty: bool,
-    /// The nodes on which a group may restart empty. If the list is empty, any reachable node may be chosen. A
-    /// reachable node in `keep` takes precedence over the list.
+    /// The nodes on which a group may restart empty. An empty list allows any reachable node. The list is ignored if
+    /// `keep` names a reachable node.
     pub restart_nodes: Vec<NodeId>,
 }
 
@@ -98,6 +101,8 @@ impl RecoveryOptions {
         Err(failure.remedy(format!("if the data there is lost for good, add{option}")))
     }
 
+    /// Returns the replica from which the group continues: the one that `--keep` names, or else the best one. Fails if
+    /// no replica is suitable, or if the choice loses committed entries without `--lose-committed`.
     fn survivor_to_keep<'a>(
         &self,
         survivors: &'a GroupSurvivors,
@@ -140,11 +145,14 @@ impl RecoveryOptions {
         Err(failure.remedy("or accept the loss of answered commands: add --lose-committed"))
     }
 
-    /// Checks whether the group may continue from the replica `kept`, as far as lost entries are concerned.
+    /// Checks whether the group may continue from the replica `kept` if a state machine has lost log entries.
     ///
-    /// A state machine can retain log entries as part of its state, and stops if they are lost. The recovery gives such
-    /// entries up only under two conditions: no other reachable replica may still have them or their effect, and the
-    /// operator has passed `--lose-committed`.
+    /// A state machine can retain log entries as part of its state (the "kept entries" of the messages), and stops if
+    /// they are lost. A replica with such a machine may be chosen only if the loss blocks the whole group. In a blocked
+    /// group, the chosen replica must be one that has such a loss.
+    ///
+    /// The recovery gives the lost entries up under two conditions. No other reachable replica may still have them, as
+    /// a copy or applied to its state. And the operator must have passed `--lose-committed`.
     fn check_lost_entries(
         &self,
         survivors: &GroupSurvivors,
@@ -177,6 +185,11 @@ impl RecoveryOptions {
         Err(failure.remedy("accept the loss of answered commands: add --lose-committed"))
     }
 
+    /// Chooses the node on which a group without survivors restarts empty. Unless `--keep` names a reachable node, the
+    /// group's id selects one of the eligible nodes, which spreads the groups. Taking the id modulo 64 keeps the
+    /// iteration short.
+    ///
+    /// Fails for group 0, without `--empty`, or if no node is eligible.
     fn node_for_empty_restart(&self, group: GroupId, nodes: &Nodes) -> Result<NodeId, Failure> {
         let failure = refused(group, "no node that answers has a replica of it");
         if group == GroupId::SYSTEM || !self.may_start_empty {
@@ -195,8 +208,8 @@ impl RecoveryOptions {
     }
 }
 
-/// Returns the refusal for a group that has no usable replica on any reachable node, with advice on how to proceed. A
-/// new replica is not usable until it is *filled*, which means that it has caught up with its group.
+/// Returns the refusal for a group that has no *filled* replica on any reachable node, with advice on how to proceed. A
+/// new replica is filled once it has caught up with its group, and cannot be used before that.
 ///
 /// `more` is appended to the reason. `is_gone` returns whether a node has left the cluster for good.
 pub fn unfilled_failure(
@@ -219,6 +232,7 @@ pub fn unfilled_failure(
     }
 }
 
+/// Returns the replica on `node`, which the operator named with `--keep`. Fails if the group cannot continue from it.
 fn named_survivor<'a>(
     survivors: &'a GroupSurvivors,
     node: NodeId,

@@ -1,5 +1,5 @@
-//! Exposes the decisions of `margay recover apply` without any network access, so that the simulator's operators decide
-//! as the real command does. That command forces the recovery of groups that have lost their quorum.
+//! Lets the simulator make the same decisions as `margay recover apply`, without any network access. That command
+//! forces the recovery of groups that have lost their quorum.
 
 use super::choice::{Choice, RecoveryOptions};
 use super::group_survivors::GroupSurvivors;
@@ -8,7 +8,7 @@ use super::nodes::Nodes;
 use margay_types::{ClusterId, GroupId, NodeId, Stamp};
 use margay_wire::admin::{KnownNodes, Map, NodeChange, NodeInfo, NodeTable, RecoverStep, Survivor};
 
-/// The input of a forced recovery: the reachable nodes, and the operator's options.
+/// Decides how to recover each group, given the reachable nodes and the operator's options.
 #[derive(Debug)]
 pub struct Decisions {
     nodes: Nodes,
@@ -18,16 +18,20 @@ pub struct Decisions {
 /// The action that a forced recovery takes for one group.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// The steps to send, in order, each with its node and the group's stamp. A *stamp* distinguishes groups that were
-    /// given the same id. The list is empty if an earlier run has recovered the group.
+    /// The recovery steps to send, in order. Each has the node to send it to, and the group's *stamp*, which
+    /// distinguishes groups that were given the same id. The list is empty if the group has already been recovered.
     Steps(Vec<(NodeId, Stamp, RecoverStep)>),
     /// The group restarts on this node, without any data.
     Empty(NodeId),
 }
 
 impl Decisions {
-    /// Prepares a recovery from the `answers` of the reachable nodes, as if the operator had passed `--empty`, and
-    /// `--lost` with the nodes in `lost`. If `keep` is set, it adds `--keep NODE --lose-committed`.
+    /// Prepares a recovery from the `answers` of the reachable nodes. The options match these flags of the command:
+    ///
+    /// * `--empty`, which lets a group without survivors restart with no data.
+    /// * `--lost`, which declares the nodes in `lost` lost for good.
+    /// * If `keep` is set, `--keep NODE --lose-committed`, which continues from that node's log even if it lacks
+    ///   committed entries.
     #[must_use]
     pub fn new(
         answers: Vec<(NodeInfo, Option<Map>, KnownNodes)>,
@@ -69,8 +73,8 @@ impl Decisions {
         groups.map(|it| it.group)
     }
 
-    /// Returns whether all `replicas` are new ones that never caught up with their group, and take no part in it.
-    /// Returns `false` for an empty list. `recover apply --all` skips such a group until the operator has dropped these
+    /// Returns whether all `replicas` are new replicas that never caught up with their group and are inactive. Returns
+    /// `false` for an empty list. `recover apply --all` skips such a group until the operator has dropped these
     /// replicas.
     #[must_use]
     pub fn are_all_new(&self, group: GroupId, replicas: &[Survivor]) -> bool {
@@ -101,9 +105,11 @@ impl Decisions {
         }
     }
 
-    /// Returns the change to send to the leader of group 0 (the metadata group) after that group was recovered. `table`
-    /// is the leader's node table. The change merges in the rows that the recovery lost, and gives up the nodes that
-    /// the operator declared lost.
+    /// Returns the change that repairs the node table after group 0 (the metadata group) was recovered. Send it to the
+    /// leader of group 0, whose current table is `table`.
+    ///
+    /// The change restores the rows that the recovery lost. It also marks as gone the nodes that the operator declared
+    /// lost.
     #[must_use]
     pub fn merge_change(&self, table: &NodeTable) -> NodeChange {
         NodeChange::Merge {

@@ -1,16 +1,19 @@
-//! Collects the surviving replicas of one group from all reachable nodes, as the input of a forced recovery. From their
-//! reports it derives whether the group is stuck, which log is the best to continue from, and which writes could be
-//! lost.
+//! Collects the surviving replicas of one group from all reachable nodes. They are the input of a *forced recovery*, in
+//! which an operator lets the group continue from one replica, without its quorum. This file derives whether the group
+//! is stuck, which log is the best to continue from, and which writes could be lost.
 //!
 //! The file uses these terms:
 //!
+//! * A `Survivor` is a node's report about its replica. Its `remains` describe the log, the voters and the condition of
+//!   the replica.
 //! * Group 0 is the metadata group, which records all other groups and their members.
 //! * A replica's *history* lists the forced recoveries that its group has been through.
 //! * A *stamp* distinguishes groups to which group 0 gave the same id, which can happen after group 0 has lost entries.
-//! * A new replica is *filled* once it has the entry that made it a member, and so all earlier committed entries.
+//! * A new replica is *filled* once it has caught up, which means that it has the entry that made it a member.
 //! * A replica is *intact* (`RemainsState::Whole`) if it is undamaged, has forgotten nothing, and has not diverged.
 //! * A replica that is *set aside* keeps its data, but takes no part in its group.
-//! * A state machine can keep log entries as part of its state. It stops if any of them become *lost entries*.
+//! * *Lost entries* are log entries that a state machine retains as part of its state, but can no longer read. They
+//!   stop that machine.
 
 use super::lost_entries::LostEntries;
 use super::nodes::Nodes;
@@ -48,12 +51,14 @@ impl GroupSurvivors {
         survivors
     }
 
+    /// Returns the nodes that did not answer and may have a voter of the group. Nodes that have left the cluster for
+    /// good are omitted.
     fn find_silent(&self, nodes: &Nodes) -> Vec<NodeId> {
         let voters = self.newest().into_iter();
         let voters = voters.flat_map(|it| it.voters.iter().chain(&it.outgoing));
         let mut suspects: BTreeSet<NodeId> = voters.map(|(_, node)| *node).collect();
-        // If no replica is left, or a known voter's node no longer has one, any node may have a voter. The group may
-        // have moved while the survivors were down, or an earlier recovery may have restarted it elsewhere.
+        // Suspect all nodes if no replica is left, or if a voter's node answered but has no replica. The group may have
+        // moved while the survivors were down, or an earlier recovery may have restarted it elsewhere.
         let has_ended = |node: &NodeId| self.answered.contains(node) && self.at(*node).is_none();
         if self.replicas.is_empty() || suspects.iter().any(has_ended) {
             suspects.extend(nodes.addresses.keys());
@@ -85,7 +90,8 @@ impl GroupSurvivors {
     ///
     /// * A replica of a group that group 0 (the metadata group) does not know.
     /// * A new replica of a recovered group, if it has not caught up and does not list itself as a voter.
-    /// * A replica that has missed a forced recovery, if one of the remaining replicas has been through that recovery.
+    /// * A replica that has missed a forced recovery which another replica has been through. That other replica must
+    ///   not fall under the first two cases.
     pub fn current(&self) -> impl Iterator<Item = &Survivor> {
         let is_usable = |it: &&Survivor| {
             it.is_filled || it.history.is_first() || is_among(&it.remains, &it.remains.voters)
@@ -96,8 +102,8 @@ impl GroupSurvivors {
                 .filter(|it| !it.is_unknown)
                 .filter(is_usable)
         };
-        // Compare by the number that identifies a history, because a new replica learns that number before it learns
-        // the list of recoveries.
+        // Identify the history of `it` by its number, not by its list of recoveries. A new replica learns the number
+        // before it learns the list.
         let is_before = |it: &Survivor, other: &Survivor| {
             let since = other.history.recoveries_since(it.history.number());
             since.is_some_and(|since| !since.is_empty())
@@ -149,8 +155,9 @@ impl GroupSurvivors {
         stamps.len() > 1
     }
 
-    /// Returns whether the group appears to have been through a forced recovery. Older cluster versions do not record
-    /// recoveries, so a group with a single voter also counts as recovered.
+    /// Returns whether the group appears to have been through a forced recovery. A recovery leaves a single voter, and
+    /// older cluster versions do not record it in the history. So any group with a single voter also counts as
+    /// recovered.
     pub(super) fn was_recovered(&self) -> bool {
         let is_alone = self.newest().is_some_and(|it| it.voters.len() == 1);
         is_alone || self.current().any(|it| !it.history.is_first())
@@ -168,21 +175,23 @@ impl GroupSurvivors {
         remains.find(|it| leads(it)).map(|it| it.node)
     }
 
-    /// Returns whether the group may continue from the replica `it`. The replica must be current, and must not be
-    /// waiting for its state from a backup. It must also be filled or be a voter, because any other replica may lack
-    /// any entry.
+    /// Returns whether the group may continue from the given replica. The replica must be current, and must not be
+    /// waiting for its state from a backup. It must also be filled or be a voter, because a new non-voter may lack
+    /// committed entries.
     pub(super) fn can_keep(&self, it: &Survivor) -> bool {
         let is_current = self.current().any(|other| other == it);
         is_current && !it.lacks_first_state() && (it.is_filled || self.has_vote(it))
     }
 
+    /// Returns whether the given replica is a voter according to the newest report.
     fn has_vote(&self, it: &Survivor) -> bool {
         let newest = self.newest();
         newest.is_some_and(|newest| is_among(&it.remains, &newest.voters))
     }
 
-    /// Returns the number of intact voters that were found, and the number that an election needs. During a membership
-    /// change, returns the counts for the outgoing voters if too few of those are intact.
+    /// Returns the number of intact voters that were found, and the number that an election needs. During joint
+    /// consensus, the counts are those of the outgoing voters if they lack a quorum, and otherwise those of the new
+    /// voters.
     pub fn quorum(&self) -> (usize, usize) {
         let Some(newest) = self.newest() else {
             return (0, 1);
@@ -211,8 +220,8 @@ impl GroupSurvivors {
     /// Returns the nodes that may have acknowledged writes which the log on the node `kept` lacks.
     ///
     /// A voter is ruled out if its replica is intact and its log is no newer than the log on `kept`. The remaining
-    /// voters are returned only if they are a majority, because fewer could not have committed anything. The nodes in
-    /// `silent` that are not known as voters are always returned.
+    /// voters are returned only if they are a majority, because fewer could not have committed anything. A node in
+    /// `silent` that is not a known voter is always returned.
     pub fn may_have_had_more(&self, kept: NodeId) -> BTreeSet<NodeId> {
         let last = |node| self.at(node).map(|it| it.remains.last);
         let sets = || {
@@ -252,7 +261,7 @@ impl GroupSurvivors {
     /// Returns whether lost entries have stopped a state machine, and no replica has a state machine that could
     /// continue.
     ///
-    /// Returns `false` if a replica names a leader that is not among the current replicas, because that leader's state
+    /// Returns `false` if a current replica reports a leader that is not itself a current replica. That leader's state
     /// machine may still be running.
     pub fn is_blocked_by_lost_entries(&self) -> bool {
         let answers = |leader| self.current().any(|it| it.remains.replica == Some(leader));
@@ -264,18 +273,21 @@ impl GroupSurvivors {
                 .all(answers)
     }
 
-    /// Returns whether the machine of the replica `it` has stopped because log entries that it keeps are lost.
+    /// Returns whether lost entries have stopped the state machine of the given replica. These are log entries that the
+    /// machine retains as part of its state.
     pub fn has_lost_entries(&self, it: &Survivor) -> bool {
         !self.lost_entries.of(it.remains.node).is_empty()
     }
 
     /// Returns the best replica for the group to continue from. In general, that is the replica whose log is the newest
-    /// by term and then by index. Between equal logs, an intact replica wins. There are two exceptions:
+    /// by term and then by index. Between equal logs, an intact replica wins, and then a voter. There are two
+    /// exceptions:
     ///
-    /// * A log is not chosen if it ends before an index that another candidate knows to be committed. Replicas on old
-    ///   copies of disks can reach a later term although they lack committed entries.
-    /// * A replica with lost entries is chosen only if they block the whole group. It is then preferred if no other
-    ///   replica can supply any of its lost entries.
+    /// * A log is not chosen if it ends before an index that another candidate knows to be committed. Such a log can
+    ///   still have the latest term, if its replica ran on an old copy of its disk.
+    /// * If lost entries block the whole group, only replicas with lost entries are candidates. A candidate is then
+    ///   preferred if no other replica can supply any entry that it has lost. In any other group, replicas with lost
+    ///   entries are not candidates.
     pub fn best(&self) -> Option<&Survivor> {
         let is_fit = |it: &&Survivor| {
             self.can_keep(it) && self.has_lost_entries(it) == self.is_blocked_by_lost_entries()
@@ -290,11 +302,11 @@ impl GroupSurvivors {
         })
     }
 
-    /// Returns the nodes on which a group can restart empty. Call this on the survivors of group 0 (the metadata
-    /// group).
+    /// Returns the nodes on which another group can restart without data. Call this on the survivors of group 0 (the
+    /// metadata group).
     ///
-    /// These are the nodes that will have a working replica of group 0 once it has a leader. A replica that is set
-    /// aside (takes no part in its group) is not working, and stays so until an operator drops it.
+    /// These are the nodes that will have a working replica of group 0 once it has a leader. If group 0 is stuck, their
+    /// logs end at the same entry as the best log. Otherwise their replicas are intact and not set aside.
     pub fn restart_nodes(&self) -> Vec<NodeId> {
         let kept = self.best().map(|it| it.remains.last);
         let will_work = |it: &&Survivor| match self.is_stuck() {
@@ -305,9 +317,8 @@ impl GroupSurvivors {
         working.map(|it| it.remains.node).collect()
     }
 
-    /// Returns the steps that let the group continue from the log on `node`, which ends at `last`. First the other
-    /// current replicas of the group stand aside, which means that they never vote again. Then the replica on `node`
-    /// takes over.
+    /// Returns the steps that let the group continue from the log on `node`, which ends at `last`. First each other
+    /// current replica gets `StandAside`, after which it never votes again. Then the replica on `node` gets `TakeOver`.
     pub fn steps_to_keep(&self, node: NodeId, last: LogEnd) -> Vec<(NodeId, Stamp, RecoverStep)> {
         let (stamp, kept) = self
             .at(node)
@@ -317,8 +328,8 @@ impl GroupSurvivors {
             .current()
             .filter(|it| it.remains.node != node && is_same_group(it.stamp))
             .collect();
-        // The leader stands aside last. Otherwise the remaining replicas would elect a new leader, and the log would
-        // grow.
+        // Send `StandAside` to the leader last. Otherwise the remaining replicas would elect a new leader, which would
+        // append to the log.
         others.sort_by_key(|it| leads(&it.remains));
         let (kept, greatest) = (kept.unwrap_or_default(), self.greatest_number());
         let steps = others
@@ -344,6 +355,8 @@ pub fn leads(remains: &Remains) -> bool {
     remains.leader.is_some() && remains.leader == remains.replica
 }
 
+/// Returns whether the replica that sent `remains` is one of `voters`. If the report has no replica number, only the
+/// node is compared.
 fn is_among(remains: &Remains, voters: &[(ReplicaNumber, NodeId)]) -> bool {
     let is_it = |(replica, node): &(ReplicaNumber, NodeId)| {
         *node == remains.node && remains.replica.is_none_or(|own| own == *replica)

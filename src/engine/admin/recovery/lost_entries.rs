@@ -1,8 +1,9 @@
-//! Evaluates the replicas' reports about lost *kept entries*, for a forced recovery.
+//! Evaluates the replicas' reports about lost *kept entries*. A kept entry is a log entry that a state machine retains
+//! as part of its state.
 //!
-//! A kept entry is a log entry that a state machine retains as part of its state. If no member of a group has a
-//! readable copy, the machines cannot be rebuilt and stop. A forced recovery can give such entries up, but must first
-//! check that no other replica still has them.
+//! If no member of a group has a readable copy of such an entry, the state machines cannot be rebuilt, and they stop.
+//! An operator can then force a recovery, which gives the entry up. Before that, the recovery must check that no other
+//! replica still has the entry.
 
 use super::nodes::Nodes;
 use margay_types::{Index, NodeId};
@@ -26,7 +27,7 @@ pub struct KeptEntryStatus {
     pub may_lack_more: bool,
     /// The last index that the replica's machine has applied, or `None` if the machine has stopped.
     pub runs_at: Option<Index>,
-    /// The entries that other replicas have lost, but that this replica still has, either as a copy or applied to its
+    /// Of the entries that other replicas have lost, those that this replica still has in its log or has applied to its
     /// state. `None` if the replica is damaged and cannot answer.
     pub held: Option<Vec<Index>>,
 }
@@ -68,8 +69,8 @@ impl LostEntries {
         holders.map(|(node, _)| *node).collect()
     }
 
-    /// Returns a message for the operator if the entries that `node` has lost must not be given up yet, because another
-    /// node may still have some of them.
+    /// Returns a message for the operator if another node may still have an entry that `node` has lost. The recovery
+    /// must not give up the entries in that case.
     pub fn objection(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
         let holders = Some(self.holders(node)).filter(|it| !it.is_empty())?;
         Some(format!(
@@ -91,6 +92,8 @@ impl LostEntries {
 }
 
 impl From<KeptReport> for KeptEntryStatus {
+    /// Converts a node's report. Its lost entries count only if the machine stopped while it was being rebuilt from its
+    /// kept entries.
     fn from(report: KeptReport) -> Self {
         let waits = report.is_stopped && report.rebuilding_at.is_some();
         Self {

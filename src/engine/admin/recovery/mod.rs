@@ -3,16 +3,18 @@
 //! This module does no I/O, and works only on the answers of the nodes. `margay recover` collects the answers over the
 //! network, and the simulator collects them from its simulated nodes, so both make the same decisions.
 //!
-//! ```text
-//!   answers ──> nodes ────────────> group_survivors ────────> choice
-//!               which nodes are up  the replicas of a group   the log from which the group continues
-//! ```
+//! The answers pass through three modules:
 //!
-//! `lost_entries` covers machines that have stopped because log entries in their state are lost. `node_tables` combines
-//! the nodes' copies of the node table. `decisions` is the simulator's entry point.
+//! 1. `nodes` determines which nodes are reachable.
+//! 2. `group_survivors` evaluates the surviving replicas of one group.
+//! 3. `choice` picks the replica from which that group continues.
 //!
-//! Invariant: a recovery is refused until the operator has declared lost every unreachable node that is suspected to
-//! have a voter of the group.
+//! `lost_entries` handles state machines that have stopped because they retain log entries as state, and some of those
+//! are lost. `node_tables` combines the nodes' copies of the table of all nodes. `decisions` is the simulator's entry
+//! point.
+//!
+//! Invariant: if an unreachable node is suspected to have a voter of the group, the recovery is refused until the
+//! operator declares that node lost.
 
 mod choice;
 pub mod decisions;

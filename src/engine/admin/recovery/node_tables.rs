@@ -1,8 +1,11 @@
 //! Combines the copies of the node table that several nodes hold. The table lists the cluster's nodes, with one row for
-//! each data directory.
+//! each data directory. A data directory is identified by its *incarnation*.
 //!
-//! Group 0 (the metadata group) owns the table, but may have no quorum when a forced recovery needs it. A recovery of
-//! group 0 itself can also lose recent changes, which then survive only in the nodes' copies.
+//! The copies are needed in a *forced recovery*, in which an operator lets a group continue without its quorum. Group 0
+//! (the metadata group) owns the table, but may have no quorum at that time. A recovery of group 0 itself can also lose
+//! recent changes, which then survive only in the copies.
+//!
+//! A table's *history* lists the forced recoveries of group 0 that it has been through.
 
 use margay_wire::admin::{KnownNodes, NodeAddress, NodeRow, NodeTable};
 
@@ -23,12 +26,14 @@ pub fn newest_table(known: &[KnownNodes]) -> NodeTable {
     newest
 }
 
-/// Returns the rows that a forced recovery of group 0 (the metadata group) has lost. These are rows from the older
-/// tables of the `survivors` that are missing or different in the recovered `table`.
+/// Returns the rows that a forced recovery of group 0 (the metadata group) has lost. `table` is the table after the
+/// recovery, and `survivors` are the reachable nodes' copies. A row is lost if a copy had it before the recovery, and
+/// `table` lacks it or has a different version of it.
 ///
-/// If the survivors have several rows for one data directory, the latest is taken: a row that marks the node as gone
-/// wins, and then the row with the newest address. A survivor is ignored if its table went through a recovery that
-/// `table` did not.
+/// If the copies have several rows for one data directory, the latest is taken. A row that marks the node as gone wins,
+/// then one that has released its node number, and then the one with the newest address.
+///
+/// A copy is ignored if it has been through a recovery that `table` has not.
 pub fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow> {
     let history = &table.revision.history;
     let has_survived = |row: &NodeRow| survivors.iter().any(|it| it.incarnation == row.incarnation);
@@ -38,8 +43,8 @@ pub fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow>
             rows.extend(&known.table.rows);
         }
         if known.table.revision.history <= *history {
-            // `former` holds the rows that earlier recoveries dropped. Such a row may be very old, so ignore it if it
-            // says that one of the survivors is gone.
+            // `former` holds the rows that recoveries have already dropped from this copy. Such a row may be very old.
+            // Ignore it if it marks a node as gone although that node is among the survivors.
             let former = known.former.iter();
             rows.extend(former.filter(|row| !(row.is_gone() && has_survived(row))));
         }

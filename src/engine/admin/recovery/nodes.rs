@@ -1,7 +1,11 @@
 //! Tracks which nodes of a cluster are reachable during a forced recovery, and combines their knowledge of the cluster.
+//! In a forced recovery, an operator lets a group continue without its quorum.
 //!
-//! Group 0 (the metadata group) may have no quorum, so it cannot be asked. Instead each node supplies its own cluster
-//! map (the nodes, keyspaces and groups, as clients see them) and its copy of the node table.
+//! Group 0 (the metadata group) may have no quorum either, so it cannot be asked. Instead each node supplies two
+//! things:
+//!
+//! * Its *cluster map*, which lists the nodes, keyspaces and groups as clients see them.
+//! * Its copy of the *node table*, which has a row for each data directory, including those of former nodes.
 
 use super::node_tables::newest_table;
 use margay_types::{ClusterId, GroupId, Incarnation, NodeId, Revision};
@@ -22,7 +26,7 @@ pub struct Nodes {
     pub addresses: BTreeMap<NodeId, String>,
     /// The copy of the node table from each node that answered.
     pub tables: Vec<KnownNodes>,
-    /// The nodes that the newest table marks as gone, for example because they have left or were given up.
+    /// The nodes that the newest table marks as gone, for example because they have left or were declared lost.
     pub gone: BTreeSet<NodeId>,
 }
 
@@ -55,7 +59,8 @@ impl Nodes {
         cluster == self.cluster
     }
 
-    /// Stores a cluster map, unless the stored map is at least as new.
+    /// Stores a cluster map, unless the stored map is at least as new. Also takes the addresses from it, unless a node
+    /// table with a revision has supplied them.
     pub fn learn_map(&mut self, map: Map) {
         if self
             .map
@@ -71,8 +76,8 @@ impl Nodes {
         self.map = Some(map);
     }
 
-    /// Returns whether any node table has a revision (a version). The tables then take precedence over the maps. Under
-    /// older cluster versions, tables have no revision, so the newer of two tables cannot be determined.
+    /// Returns whether any node table has a revision, which tells the newer of two tables. If so, the tables take
+    /// precedence over the maps. Under older cluster versions, tables have no revision.
     fn has_revised_table(&self) -> bool {
         let mut revisions = self.tables.iter().map(|it| &it.table.revision);
         revisions.any(|it| *it != Revision::default())
@@ -93,8 +98,8 @@ impl Nodes {
         }
     }
 
-    /// Returns the incarnations (the ids of the data directories) that any reachable node's table lists as live for
-    /// `nodes`.
+    /// Returns the ids (incarnations) of the data directories of `nodes`. An id is included if any reachable node's
+    /// table lists it and does not mark it as gone.
     pub fn incarnations_of(&self, nodes: &[NodeId]) -> Vec<Incarnation> {
         let rows = self.tables.iter().flat_map(|it| it.table.members());
         let rows = rows.filter(|row| nodes.contains(&row.node));
@@ -104,8 +109,8 @@ impl Nodes {
 
     /// Records that the node that sent `info` is reachable at `address`.
     ///
-    /// Does nothing if the node belongs to no cluster or is gone, or if the cluster knows a different data directory
-    /// under its number. A data directory that was replaced may still be running beside its successor.
+    /// Does nothing if the node belongs to no cluster or is gone. Also does nothing if the cluster knows a different
+    /// data directory under the node's number, because a replaced node may still be running.
     pub fn add(&mut self, address: String, info: &NodeInfo) {
         let Formation::Member { node, .. } = info.formation else {
             return;
@@ -144,6 +149,9 @@ impl Nodes {
     }
 
     /// Returns whether the cluster map shows that any group has been through a forced recovery.
+    ///
+    /// The top byte of the map's version (from bit 56) counts the recoveries of group 0, the metadata group. A group's
+    /// `incarnation` counts its own recoveries.
     pub fn has_recovered(&self) -> bool {
         let is_recovered = |map: &Map| {
             map.version.number() >> 56 > 0 || map.groups.iter().any(|it| it.incarnation > 0)

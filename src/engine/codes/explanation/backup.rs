@@ -24,6 +24,7 @@ pub(super) const BACKUP_DAMAGED: Explanation = Explanation {
     concerns: &["margay backup verify", "margay restore", "--keyspace"],
 };
 
+/// The backup is intact, but cannot be used for this restore or import.
 pub(super) const BACKUP_UNFIT: Explanation = Explanation {
     meaning: "The backup is not damaged, but a newer version of Margay wrote it, or it needs a machine or a version of \
               one that the nodes lack. Or it comes from a stopped node that did not have all groups of a keyspace. Or \
@@ -38,6 +39,7 @@ pub(super) const BACKUP_UNFIT: Explanation = Explanation {
     concerns: &["margay restore", "margay upgrade status", "--from"],
 };
 
+/// The backup failed because a group's state could not be fetched.
 pub(super) const BACKUP_NOT_TAKEN: Explanation = Explanation {
     meaning: "A group had no leader that could write and send a checkpoint within --timeout, or the command was \
               interrupted. If a node fails, the command retries its groups a few times before it gives up. With \
@@ -79,6 +81,7 @@ pub(super) const BEING_RESTORED: Explanation = Explanation {
     concerns: &["margay restore", "margay keyspace delete", "M184"],
 };
 
+/// The groups could not all be saved at the same point in time.
 pub(super) const NOT_ONE_MOMENT: Explanation = Explanation {
     meaning: "`--one-moment` was given, and the groups could not be saved at one moment: a group had no leader, \
         nodes failed in five attempts, a node has no room for the checkpoints of all its groups at once, or a node \

@@ -1,4 +1,7 @@
-//! The texts of `margay explain` for M150..M159: requests that a cluster refuses.
+//! The texts of `margay explain` for M150..M159: refused or unfinished requests to a cluster.
+//!
+//! A *blank* node is formatted, but belongs to no cluster yet. *Group 0* is the Raft group that stores the cluster's
+//! metadata.
 
 use super::Explanation;
 
@@ -93,6 +96,7 @@ pub(super) const NOT_FORMED: Explanation = Explanation {
     ],
 };
 
+/// An irreversible command was run without `--yes`.
 pub(super) const UNCONFIRMED: Explanation = Explanation {
     meaning: "The command would do something that cannot be undone, and --yes is missing. The message says what it \
               would do.",
@@ -103,6 +107,7 @@ pub(super) const UNCONFIRMED: Explanation = Explanation {
     concerns: &["--yes", "margay upgrade finalize", "margay upgrade status"],
 };
 
+/// A read was given an invalid token. A token identifies a write that the read must see.
 pub(super) const TOKEN_REFUSED: Explanation = Explanation {
     meaning: "The token of --at-least is cut off, or comes from another cluster. Or one of its groups was deleted or \
               recovered since, or has never got as far as the token says. The message says which.",

@@ -85,6 +85,7 @@ pub(super) const VALUE_MISSING: Explanation = Explanation {
     concerns: &["data", "--data", "MARGAY_DATA", "margay config show"],
 };
 
+/// The node was started with a number of shards that its data directory was not made for.
 pub(super) const OTHER_SHARD_COUNT: Explanation = Explanation {
     meaning: "The node was started with another number of shards than its data directory was made for. The first \
               start makes one log for each shard, and the number of shards determines which log a group is in. With \
@@ -116,6 +117,7 @@ pub(super) const UNKNOWN_MACHINE: Explanation = Explanation {
     ],
 };
 
+/// The result of a command could not be printed.
 pub(super) const RESULT_LOST: Explanation = Explanation {
     meaning: "The command did its work, but could not write its result to standard output. Usually the output goes to \
               a file and the disk is full. A command that writes files, such as man pages, service units or a debug \
@@ -129,6 +131,7 @@ pub(super) const RESULT_LOST: Explanation = Explanation {
     concerns: &["--output"],
 };
 
+/// The command line is not valid.
 pub(super) const MISUSED: Explanation = Explanation {
     meaning: "The command line has an unknown command or option, lacks an argument, or has options that exclude each \
               other. Most such errors show this code only with `-o json`.",

@@ -1,9 +1,10 @@
 //! The texts of `margay explain` for M401..M413: problems with the connections of a running node.
 //!
-//! Each of these codes is logged at most once a second, together with the number of lines that were omitted.
+//! A node rate-limits most of these warnings in its log. A *hello* is the first message of a connection.
 
 use super::Explanation;
 
+/// The other side of a connection does not speak Margay's protocol.
 pub(super) const STRANGER_CONNECTED: Explanation = Explanation {
     meaning: "Something connected to the node, but does not speak Margay's protocol: the health check of a load \
               balancer, a browser, or a scanner.",

@@ -1,4 +1,5 @@
-//! The texts of `margay explain` for the codes about the door (Margay's etcd proxy) and the gateway (its JSON proxy).
+//! The texts of `margay explain` for the codes about *doors*, which are Margay's proxies for other protocols. One door
+//! serves etcd clients. The other, also called the *gateway*, serves JSON clients.
 
 use super::Explanation;
 
@@ -23,6 +24,7 @@ pub(super) const DOOR_NOT_LISTENING: Explanation = Explanation {
     concerns: &["margay etcd", "margay gateway", "--listen", "margay dev"],
 };
 
+/// The door for etcd clients has no keyspace that it can serve.
 pub(super) const DOOR_WITHOUT_STORE: Explanation = Explanation {
     meaning: "The door for the clients of etcd needs a keyspace of one group with the built-in machine `kv`. Either \
               the keyspace that was named is of another kind, or it is missing and may not be created, or the cluster \

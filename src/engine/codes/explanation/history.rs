@@ -1,9 +1,12 @@
-//! The texts of `margay explain` for replicas that were removed or quarantined, and for groups whose histories
-//! conflict. A conflict arises after a forced recovery, or when group 0 (the cluster's metadata group) has lost
-//! entries.
+//! The texts of `margay explain` for replicas that were removed or set aside, and for Raft groups whose replicas have
+//! conflicting histories.
+//!
+//! Such a conflict can arise when an operator forces a group to recover from a single replica. It can also arise when
+//! group 0 (the Raft group that stores the cluster's metadata) has lost entries.
 
 use super::Explanation;
 
+/// Two different groups have the same number.
 pub(super) const OTHER_GROUP: Explanation = Explanation {
     meaning: "Two nodes have different groups with the same number. Group 0, which assigns the numbers, has lost \
               entries: most of its members got an older copy of their disks back, and created a keyspace in place of \
@@ -38,6 +41,7 @@ pub(super) const UNKNOWN_REPLICA: Explanation = Explanation {
     concerns: &["margay health", "margay inspect log", "M220"],
 };
 
+/// Group 0 has lost entries that this node has already acted on.
 pub(super) const OTHER_HISTORY: Explanation = Explanation {
     meaning: "This node created groups that an entry of group 0 asked for. Group 0 now has another entry in that \
               place: it has lost entries that were already carried out.",
@@ -88,6 +92,7 @@ pub(super) const GROUP_FORKED: Explanation = Explanation {
     concerns: &["margay recover plan", "margay recover drop", "M224"],
 };
 
+/// Replicas on this node are no longer members of their groups.
 pub(super) const REPLICAS_LEFT: Explanation = Explanation {
     meaning: "Groups have moved to other nodes, or have fewer replicas now. Their leaders proved that this node is no \
               longer a member.",

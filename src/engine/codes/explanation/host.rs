@@ -3,6 +3,7 @@
 
 use super::Explanation;
 
+/// The node's start is waiting for a network address or a mount.
 pub(super) const START_WAITS: Explanation = Explanation {
     meaning: "No interface has the address of `listen`, or the data directory has no node in it. After a boot, the \
               address or the mount may appear late. The log message says which is missing.",
@@ -38,6 +39,7 @@ pub(super) const NO_FLUSHES: Explanation = Explanation {
     concerns: &["data", "margay check disk"],
 };
 
+/// The data directory belongs to another user.
 pub(super) const OTHER_OWNER: Explanation = Explanation {
     meaning: "This process runs as root, and the data directory belongs to another user. Files that it creates belong \
               to root.",
@@ -49,6 +51,7 @@ pub(super) const OTHER_OWNER: Explanation = Explanation {
     concerns: &["data", "User=", "M116"],
 };
 
+/// An environment variable overrides a setting in the configuration file.
 pub(super) const FILE_OVERRIDDEN: Explanation = Explanation {
     meaning: "A setting is in the configuration file and in the environment, with different values. The variable \
               wins. The unit of `margay generate systemd` may set one.",
@@ -163,6 +166,7 @@ pub(super) const CLUSTER_MISMATCH: Explanation = Explanation {
     concerns: &["cluster.name", "--endpoints", "margay node list", "M199"],
 };
 
+/// The node is waiting until a new cluster can be formed from `cluster.nodes`.
 pub(super) const FOUNDING_WAITS: Explanation = Explanation {
     meaning: "This node is blank, and has `cluster.nodes`. A cluster is founded when all these nodes run, are blank, \
               have the same name and list, and `cluster.found_until` has not passed on any. Each must also have \

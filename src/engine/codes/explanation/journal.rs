@@ -1,4 +1,5 @@
-//! The texts of `margay explain` for M243 to M252: events that a node records in its text log, such as leader changes.
+//! The texts of `margay explain` for M243 to M252: events, such as leader changes, that a node reports in its journal.
+//! The *journal* is the text log for operators, not the Raft log.
 
 use super::Explanation;
 
@@ -35,6 +36,7 @@ pub(super) const LEADER_MISSING: Explanation = Explanation {
     concerns: &["margay health", "M246", "M304", "M305"],
 };
 
+/// A leader is known again, after a time without one.
 pub(super) const LEADER_AGAIN: Explanation = Explanation {
     meaning: "Replicas of this node know a leader again, after M245. The line says for how long they had none.",
     danger: "None: commands of these groups are served again.",

@@ -1,4 +1,5 @@
-//! The texts of `margay explain` for the codes about commands that run under `margay lock` or `margay queue work`.
+//! The texts of `margay explain` for the codes about the child processes that `margay lock` and `margay queue work`
+//! run.
 
 use super::Explanation;
 
@@ -16,6 +17,7 @@ pub(super) const LOCK_LOST: Explanation = Explanation {
     concerns: &["margay lock", "margay health"],
 };
 
+/// The child process could not be started.
 pub(super) const NOT_STARTED: Explanation = Explanation {
     meaning: "The command to run was not found, or cannot be run. Like a shell, Margay then ends with 127 \
               or 126. If a script exists and is not found, check its `#!` line, also for a carriage return.",

@@ -1,4 +1,4 @@
-//! The texts of `margay explain` for problems with the log, the disk and the replicas of a running node.
+//! The texts of `margay explain` for problems with the Raft log, the disk and the replicas of a running node.
 
 use super::Explanation;
 
@@ -106,6 +106,7 @@ pub(super) const STOPPED_MACHINE: Explanation = Explanation {
     concerns: &["margay status", "LAG", "M210", "M214"],
 };
 
+/// Log entries that a state machine keeps as part of its state are lost.
 pub(super) const KEPT_ENTRIES_LOST: Explanation = Explanation {
     meaning: "A machine keeps entries in the log instead of writing their data to a checkpoint. Some of them are \
               damaged on this node, and no member that it reaches has sent them. The message names the first ones, and \
@@ -122,6 +123,7 @@ pub(super) const KEPT_ENTRIES_LOST: Explanation = Explanation {
     concerns: &["margay group show", "margay recover plan", "M207"],
 };
 
+/// The next checkpoints may not fit on the disk.
 pub(super) const LITTLE_HEADROOM: Explanation = Explanation {
     meaning: "The states of this shard are almost as large as the free space of its disk, or larger. Old entries are \
               freed only after a checkpoint of the whole state has been written beside them.",
@@ -197,6 +199,7 @@ pub(super) const REPLICA_REPLACED: Explanation = Explanation {
     concerns: &["margay group replace", "margay group show", "M212"],
 };
 
+/// This binary cannot run one of the groups.
 pub(super) const UNFIT_BINARY: Explanation = Explanation {
     meaning: "A group has a replica on this node, but this binary cannot run it: it lacks the machine or the version \
               in force, or the version or the command of an entry that the machine still keeps, or the machine does \

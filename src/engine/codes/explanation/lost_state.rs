@@ -1,5 +1,5 @@
-//! The texts of `margay explain` for M204 to M206, M208 and M209: replicas that have lost acknowledged entries or their
-//! state, and the forced recovery with which an operator can respond.
+//! The texts of `margay explain` for M204 to M206, M208 and M209. These codes report that a replica has lost
+//! acknowledged entries or its state, or that an operator has forced a group to continue from a single replica.
 
 use super::Explanation;
 

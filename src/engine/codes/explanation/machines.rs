@@ -1,7 +1,9 @@
-//! The texts of `margay explain` for the codes about the types and queries of state machines.
+//! The texts of `margay explain` for problems in the code of a state machine: data types that cannot be encoded or have
+//! changed, and queries that panic.
 
 use super::Explanation;
 
+/// A data type of the state machine cannot be encoded.
 pub(super) const TYPE_FLAWED: Explanation = Explanation {
     meaning: "A type of the machine has an attribute of serde that the encoding cannot carry. The message names the \
               type, the attribute and the remedy.",

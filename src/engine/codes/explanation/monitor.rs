@@ -25,6 +25,7 @@ pub(super) const NODE_NOT_ACTIVE: Explanation = Explanation {
     concerns: &["http.listen", "margay node list", "margay change list"],
 };
 
+/// The node cannot open its HTTP port.
 pub(super) const HTTP_REFUSED: Explanation = Explanation {
     meaning: "The node cannot listen on the address in `http.listen`: another process already does, no interface of \
               this host has the address, or this user may not use the port.",

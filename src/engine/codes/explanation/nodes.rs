@@ -1,8 +1,9 @@
-//! The texts of `margay explain` for M130 to M132: nodes that are drained, leave their cluster, or were removed from
-//! it.
+//! The texts of `margay explain` for M130 to M132: a node has left its cluster or was removed, or a command timed out
+//! while it waited for a change to a node.
 
 use super::Explanation;
 
+/// The cluster has permanently excluded this node.
 pub(super) const NODE_GONE: Explanation = Explanation {
     meaning: "The cluster has permanently excluded this data directory: the node left, an operator removed or replaced \
               it, or a recovery gave it up as lost or did not know it. Another node reported this, and this node has \
@@ -34,6 +35,7 @@ pub(super) const NODE_LEFT: Explanation = Explanation {
     concerns: &["margay node leave", "margay node join", "M130"],
 };
 
+/// A command timed out while the node was still carrying out a change.
 pub(super) const NODE_NOT_DONE: Explanation = Explanation {
     meaning: "The cluster has accepted the change, but the command timed out while it waited for the node. The node \
               still leads groups that another node can lead, or still holds replicas. After `margay node move`, the \

@@ -1,8 +1,9 @@
-//! The texts of `margay explain` for M370 to M372 and M374: warnings that the loss of one more node or zone would cause
-//! an outage or lose data.
+//! The texts of `margay explain` for M370 to M372 and M374: risks of an outage or of data loss. These are groups that
+//! would not survive the loss of one node or zone, a node that is still drained, and a command that could lose writes.
 
 use super::Explanation;
 
+/// The loss of one zone would leave some groups without a quorum.
 pub(super) const ZONE_STOPS_GROUPS: Explanation = Explanation {
     meaning: "One zone has so many voters of these groups that the others do not form a quorum, although the cluster \
               has enough zones to avoid it. It happens when a zone returns after `dead_after`, or when zones are set \
@@ -15,6 +16,7 @@ pub(super) const ZONE_STOPS_GROUPS: Explanation = Explanation {
     concerns: &["margay group rebalance", "margay node stop-check"],
 };
 
+/// The loss of one node would leave some groups without a quorum.
 pub(super) const NODE_STOPS_GROUPS: Explanation = Explanation {
     meaning: "These groups have fewer than three voters, although the cluster has the nodes for more. Their new \
               replicas are still catching up, or cannot be placed, or an operator chose that number, or the \

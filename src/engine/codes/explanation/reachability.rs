@@ -47,6 +47,7 @@ pub(super) const TIMED_OUT: Explanation = Explanation {
     concerns: &["--timeout", "--endpoints", "margay status"],
 };
 
+/// The two sides have no protocol version in common.
 pub(super) const OTHER_PROTOCOL: Explanation = Explanation {
     meaning: "The other side is Margay, but the two versions have no version of the protocol in common. The details of \
               the message say which versions the other side speaks.",
@@ -81,6 +82,7 @@ pub(super) const OUTCOME_UNKNOWN: Explanation = Explanation {
     concerns: &["--timeout", "margay keyspace list", "margay status"],
 };
 
+/// A node listens on a different address than expected.
 pub(super) const OTHER_ADDRESS: Explanation = Explanation {
     meaning: "The node runs, but it does not listen on the address that its cluster has for it: it was started with \
               another `listen`. The message names both addresses.",
@@ -112,6 +114,7 @@ pub(super) const WRONG_CLUSTER: Explanation = Explanation {
     concerns: &["--cluster", "--endpoints", "MARGAY_ENDPOINTS"],
 };
 
+/// A node cannot be queried from the host on which the command runs.
 pub(super) const OUT_OF_REACH: Explanation = Explanation {
     meaning: "Some nodes answer at your endpoints but not at their own addresses, as behind forwarded ports. This node \
               answers at neither. It may be down, or only unreachable from here.",

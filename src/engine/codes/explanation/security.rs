@@ -2,6 +2,7 @@
 
 use super::Explanation;
 
+/// A certificate or its key cannot be used.
 pub(super) const CERTIFICATE_UNFIT: Explanation = Explanation {
     meaning: "The file of a certificate, of its key or of the authorities cannot be read, or does not fit the others. \
               The certificate of a node must also be valid now, name its cluster and a host, serve for clients and \
@@ -58,6 +59,7 @@ pub(super) const CERTIFICATE_LACKS_HOST: Explanation = Explanation {
     ],
 };
 
+/// The node still uses its old certificates instead of the new ones.
 pub(super) const CERTIFICATES_KEPT: Explanation = Explanation {
     meaning: "The files of the certificates have changed, and the new ones cannot be used. The message names the file.",
     danger: "The process would not start again with these files, and the old certificate expires at some time.",
@@ -72,6 +74,7 @@ pub(super) const CERTIFICATES_KEPT: Explanation = Explanation {
     ],
 };
 
+/// The node has reloaded its certificates.
 pub(super) const CERTIFICATES_READ: Explanation = Explanation {
     meaning: "The process has read its certificate, its key and its authorities again, because a file has changed or \
               it got SIGHUP.",

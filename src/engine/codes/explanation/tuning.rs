@@ -1,4 +1,4 @@
-//! The texts of `margay explain` for M198 and M263: performance settings that do not suit the host.
+//! The texts of `margay explain` for M198 and M263: busy polling that is turned off, and disk writes that are delayed.
 
 use super::Explanation;
 

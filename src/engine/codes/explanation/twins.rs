@@ -1,4 +1,5 @@
-//! The texts of `margay explain` for M226, M414 and M415: nodes that run on a copy of a data directory.
+//! The texts of `margay explain` for M226, M414 and M415: nodes that run on a copy of a data directory. *Twins* are two
+//! processes that claim to be the same node, because one runs on a copy of the other's directory.
 
 use super::Explanation;
 

@@ -4,20 +4,23 @@
 use super::setting::Setting;
 use std::fmt;
 
-/// The highest accepted core number. A greater number is assumed to be a typo.
+/// The highest accepted core number, and the highest accepted count after `anywhere:`. A greater number is assumed to
+/// be a typo.
 const CORE_MAX: usize = 4095;
 
 /// The prefix of a value that gives a number of shards and does not pin them to cores.
 const ANYWHERE: &str = "anywhere:";
 
-/// The cores on which a node runs its shards, one shard per core.
+/// The cores on which a node runs its shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cores {
-    /// Margay chooses the cores. An existing data directory keeps its number of shards. A new one gets shards for seven
-    /// eighths (rounded up) of the physical cores that the process may use within its CPU quota. It gets fewer if file
-    /// descriptors or disk space are short, or if that would exceed the maximum number of shards.
+    /// Margay chooses the cores. An existing data directory keeps its number of shards.
+    ///
+    /// For a new directory, Margay counts the physical cores that the process may use within its CPU quota. The number
+    /// of shards is seven eighths of that count, rounded up. It is lower if file descriptors or disk space are short,
+    /// and never exceeds the maximum number of shards.
     Auto,
-    /// This number of shards, which are not pinned to cores. Meant for running several nodes on one host.
+    /// Run this many shards, and do not pin them to cores. Meant for running several nodes on one host.
     Anywhere(usize),
     /// These cores, in ascending order and without duplicates. The list is never empty, and shard `n` runs on the core
     /// at index `n`.

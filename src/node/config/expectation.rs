@@ -22,8 +22,9 @@ pub struct Expectation {
     pub why: Option<String>,
 }
 
-/// The values of a fact that meet an expectation. `AtLeast` and `AtMost` hold their bound twice: as a number to compare
-/// with (see `Form::rank`), and as the text in the profile.
+/// The values of a fact that meet an expectation.
+///
+/// `AtLeast` and `AtMost` hold their bound twice: as a number for comparisons, and as the profile's text for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Condition {
@@ -50,8 +51,9 @@ pub enum Severity {
 const KEYS: [&str; 5] = ["is", "at_least", "at_most", "severity", "why"];
 
 impl Expectation {
-    /// Builds the expectation for `fact` from the `entries` of one profile file. Omitted keys are taken from
-    /// `inherited`, the expectation of the profile that this file extends.
+    /// Builds the expectation for `fact` from `entries`, the keys of its table in one profile file. A profile can
+    /// extend another profile. `inherited` is then the other profile's expectation, and supplies the keys that
+    /// `entries` omits.
     ///
     /// Returns `None` if the severity is `off`, or if the entries are invalid. Errors are added to `problems`.
     pub(super) fn read(
@@ -108,8 +110,8 @@ impl Expectation {
         })
     }
 
-    /// Returns whether `value` meets the expectation. Returns `None` if the condition is a bound, and `value` cannot be
-    /// parsed as the number, size or version that the fact requires.
+    /// Returns whether `value` meets the expectation. Returns `None` if the condition is `AtLeast` or `AtMost`, and
+    /// `value` cannot be converted to a number.
     pub fn is_met_by(&self, value: &str) -> Option<bool> {
         let rank = || self.fact.form().rank(value).ok();
         Some(match &self.condition {
@@ -127,6 +129,7 @@ fn refused_value(key: &str, source: &Source, reason: &str) -> Problem {
 }
 
 impl Condition {
+    /// Parses the value `text` of the key `at_least`, `at_most` or `is`. `form` is the type of the fact's values.
     fn parse(key: &str, form: Form, text: &str) -> Result<Self, String> {
         match key {
             "at_least" => Ok(Self::AtLeast(form.rank(text)?, text.to_owned())),
@@ -139,6 +142,7 @@ impl Condition {
     }
 }
 
+/// Checks one of the `|`-separated words of an `is` condition against `form`, and returns the word if it is valid.
 fn parse_choice(form: Form, text: &str) -> Result<String, String> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
     match form {

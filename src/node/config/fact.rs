@@ -1,5 +1,7 @@
-//! Lists the facts about a host, such as its kernel version or its disk's write cache, for which a tuning profile can
-//! state expectations. Each fact has a name and a value type (`Form`).
+//! Lists the *facts* about a host, such as its kernel version or its disk's write cache. A tuning profile (a file with
+//! the settings for one kind of host) can state which values it expects them to have.
+//!
+//! Each fact has a name and a *form*, which is the type of its values.
 
 use super::size::size;
 
@@ -20,8 +22,7 @@ pub(super) enum Form {
 
 const YES_OR_NO: Form = Form::Choice(&["yes", "no"]);
 
-/// Generates the enum `Fact`, the list of all facts, and their names and forms from one table, so that they cannot get
-/// out of step.
+/// Generates the enum `Fact` with its `ALL`, `name` and `form` from one table, so that they stay consistent.
 macro_rules! facts {
     ($($fact:ident = $name:literal, $form:expr;)*) => {
         /// A property of a host that can be checked. `tuning/profiles/README.md` describes each one.
@@ -83,7 +84,8 @@ facts! {
 }
 
 impl Fact {
-    /// Returns whether the fact concerns the disk of the data directory. Relies on these facts being declared last.
+    /// Returns whether the fact concerns the disk of the data directory. The table above must list these facts last,
+    /// starting with `FileSystem`.
     pub fn is_of_disk(self) -> bool {
         self >= Self::FileSystem
     }

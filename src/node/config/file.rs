@@ -1,5 +1,7 @@
-//! Reads a TOML file of settings, or a tuning profile, into a flat list of dotted keys with their values as text and
-//! their line numbers. Reading continues after a syntax error, so that all problems can be reported at once.
+//! Reads a TOML file into a flat list of entries. The file is a node's configuration file or a tuning profile. Each
+//! entry has a dotted key, a value as text, and a line number.
+//!
+//! Reading continues after a syntax error, so that all problems can be reported at once.
 
 use super::problem::{Problem, Subject};
 use super::source::Source;
@@ -24,8 +26,8 @@ pub(super) struct Entry {
 
 /// Returns all entries of a file, in the order of their keys. `name` is the file's name, and `toml` is its content.
 ///
-/// Lines that are not valid TOML are skipped and added to `problems`. So are arrays, floats and integers that are not
-/// decimal. `source_at` converts a line number to the `Source` that such a problem names.
+/// A line that is not valid TOML is skipped, and reported in `problems`. The same happens to a value that is an array,
+/// a float or a non-decimal integer. `source_at` converts a line number to the `Source` for such a report.
 pub(super) fn entries(
     name: &str,
     toml: &str,
@@ -61,8 +63,8 @@ pub(super) fn entries(
 /// Returns an explanation if `line` was damaged by copying it from a web page, a chat or a word processor. Such a line
 /// often looks correct, so a parser's own error message does not help.
 ///
-/// Detects Markdown code fences, curly quotes, and special or invisible spaces. Comments are not checked. Quoted text
-/// is checked only for curly quotes.
+/// Detects Markdown code fences, curly quotes, and special or invisible spaces. A `#` comment is not checked. Quoted
+/// text is checked only for curly quotes.
 #[must_use]
 pub fn pasting_mistake(line: &str) -> Option<String> {
     if ["```", "~~~"].iter().any(|it| line.trim().starts_with(it)) {
@@ -106,12 +108,15 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Adds the entries of `table`, and puts `prefix` before their keys.
     fn table(&mut self, prefix: &str, table: &DeTable<'_>) {
         for (key, value) in table {
             self.value(prefix, key, value);
         }
     }
 
+    /// Adds the entry for one key, or the entries of a nested table. Reports a problem if the value's type is not
+    /// supported.
     fn value(&mut self, prefix: &str, key: &Spanned<Cow<'_, str>>, value: &Spanned<DeValue<'_>>) {
         let line = line(self.toml, key.span().start);
         let key = format!("{prefix}{}", key.get_ref());
@@ -137,6 +142,7 @@ impl Reader<'_> {
         self.entries.push(Entry { key, text, line });
     }
 
+    /// Reports that the file is malformed at `line`.
     fn refuse(&mut self, line: usize, reason: String) {
         let subject = Subject::File(self.name.to_owned());
         let problem = Problem::new(Code::FileMalformed, subject)

@@ -1,6 +1,6 @@
-//! Collects the values of a node's settings from all sources: defaults, a tuning profile, the configuration file, the
-//! environment and the command line. A later source overrides an earlier one. Each value is kept with its source, so
-//! that an error message can say where the value came from.
+//! Collects the values of a node's settings from all sources: defaults, a tuning profile (settings for one kind of
+//! host), the configuration file, the environment and the command line. A later source overrides an earlier one. Each
+//! value is kept with its source, so that an error message can say where the value came from.
 
 use super::file::{self, Entry};
 use super::problem::{Problem, Subject};
@@ -16,8 +16,9 @@ use std::path::Path;
 /// The prefix of Margay's environment variables.
 const VARIABLE_PREFIX: &str = "MARGAY_";
 /// The maximum edit distance at which an unknown `MARGAY_*` variable is reported as a misspelling of a known variable.
-/// Other unknown variables are ignored, because a container scheduler may set its own `MARGAY_*` variables for a
-/// service that is named `margay`.
+///
+/// Other unknown variables are ignored. For example, Kubernetes sets `MARGAY_SERVICE_HOST` if a service is named
+/// `margay`.
 const VARIABLE_TYPO_DISTANCE_MAX: usize = 2;
 
 /// The unparsed values of all settings from all sources, and the problems that were found while reading the sources.
@@ -130,8 +131,9 @@ impl Layers {
         Some((&sourced.text, &sourced.source))
     }
 
-    /// Checks whether the effective value of a setting comes from an environment variable, and differs from the value
-    /// in the configuration file. If so, returns the variable's name and the location of the value in the file.
+    /// Detects an environment variable that overrides the configuration file with a different value for `key`. Returns
+    /// the variable's name and the location of the overridden value. Returns `None` if the effective value does not
+    /// come from such a variable.
     pub fn overriding_variable(&self, key: &str) -> Option<(&str, &Source)> {
         let (last, earlier) = self.values.get(key)?.split_last()?;
         let Source::Variable(name) = &last.source else {
@@ -151,8 +153,8 @@ impl Layers {
 
     /// Parses the values of a setting from all sources, and returns the valid value with the highest precedence.
     ///
-    /// A missing value and each invalid value are added to `problems`. This includes values that are overridden, so
-    /// that an environment variable cannot hide an error in the file.
+    /// Adds a problem if the setting has no value, and one for each invalid value. Overridden values are checked too,
+    /// so that an environment variable cannot hide an error in the file.
     pub(super) fn value<T>(
         &self,
         setting: &Setting,
@@ -178,6 +180,7 @@ impl Layers {
         value
     }
 
+    /// Adds a value for the setting named `key`, or records a problem if there is no such setting.
     fn add(&mut self, key: &str, text: String, source: Source) {
         match setting::find(key) {
             Some(setting) => self.put(setting, text, source),
@@ -185,12 +188,15 @@ impl Layers {
         }
     }
 
+    /// Adds a value for a known setting. It overrides the earlier values.
     fn put(&mut self, setting: &Setting, text: String, source: Source) {
         let all = self.values.entry(setting.key).or_default();
         all.push(SourcedValue { text, source });
     }
 }
 
+/// Returns the problem for an unknown key. A few names are set in some other way, and get advice on that instead of a
+/// spelling suggestion.
 fn unknown_setting(key: &str, source: Source) -> Problem {
     let keys = SETTINGS.map(|setting| setting.key);
     let problem = Problem::unknown_key(key, key, &keys).source(source);

@@ -3,20 +3,21 @@
 //! Settings come from five sources. A source overrides those to its left:
 //!
 //! ```text
-//!   default  <  profile  <  file  <  MARGAY_* of the environment  <  --set and other flags
+//!   default  <  tuning profile  <  configuration file  <  MARGAY_* variables  <  --set and other flags
 //! ```
 //!
 //! Each source provides values as text. [`Layers`] collects them together with their [`Source`], and [`Config`] holds
-//! the parsed values. Validation is strict. An unknown key is rejected, with a suggestion if a valid name is similar.
-//! An invalid value is rejected with its source. All [`Problems`] are collected in one pass. No setting weakens
-//! durability.
+//! the parsed values.
+//!
+//! Validation is strict, and all [`Problems`] are collected in one pass. An unknown key is rejected, with a suggestion
+//! if a valid name is similar. The message for an invalid value names its source. No setting weakens durability.
 //!
 //! Cluster-wide settings, such as `election_timeout`, are not defined here. They are stored in group 0, the Raft group
 //! that holds the cluster's metadata.
 
 mod cores;
-// `endpoint` and `size` are source files of the client. They are compiled here too, so that the server parses addresses
-// and sizes like the client and the load generator, without depending on those crates.
+// `endpoint` and `size` are source files of the client crate, and are compiled here too. The server thus parses
+// addresses and sizes exactly as the client does, without depending on that crate.
 #[path = "../../client/input/endpoint.rs"]
 #[expect(unreachable_pub, reason = "it is public where it comes from")]
 mod endpoint;
@@ -66,8 +67,8 @@ pub struct Config {
     /// `http.listen`: the address of the HTTP port for metrics, health probes and the status page. `None` if the port
     /// is off.
     pub http_listen: Option<SocketAddr>,
-    /// `http.hosts`: whether the HTTP port refuses requests for host names other than `localhost` and its subdomains
-    /// (the value `local`). Requests for an IP address are served either way.
+    /// `http.hosts`: `true` for the value `local`. The HTTP port then refuses requests for host names other than
+    /// `localhost` and its subdomains. Requests for an IP address are served either way.
     pub refuses_other_hosts: bool,
     /// `shards.cores`: the cores that run a shard (one of the node's per-core threads).
     pub cores: Cores,
@@ -85,7 +86,7 @@ pub struct Config {
     pub direct_io: DirectIo,
     /// `log.*`: the settings of each shard's log.
     pub log: LogConfig,
-    /// `memory.limit`: the memory that the node may use. `None` for `auto`.
+    /// `memory.limit`: the memory that the node may use. `None` if the setting is `auto`.
     pub memory_limit_bytes: Option<u64>,
     /// `election.least_ms`: the minimum election timeout of this node.
     pub election_timeout_min_ms: u64,
@@ -94,7 +95,8 @@ pub struct Config {
     /// Whether the user has set `security.cert`, but has left `security.mode` at its default. The node then runs
     /// without TLS, probably by mistake.
     pub lacks_security_mode: bool,
-    /// `cluster.*`, `etcd.*` and `gateway.*`: the settings for founding a cluster, and for the etcd and JSON proxies.
+    /// `cluster.*`, `etcd.*` and `gateway.*`: the settings for creating a new cluster, and for the etcd and JSON
+    /// proxies.
     pub services: ServicesConfig,
 }
 
@@ -153,8 +155,8 @@ impl Config {
         }
     }
 
-    /// Disables busy-polling. Also sets `shards.poll_us` to 0 in `tuning`, so that a benchmark does not record a
-    /// setting that had no effect.
+    /// Disables busy-polling. Also sets `shards.poll_us` to 0 in the field `tuning`, so that reports show the value
+    /// that is in effect.
     pub fn turn_polling_off(&mut self) {
         self.poll_us = 0;
         for (_, text) in self
@@ -172,8 +174,8 @@ impl Config {
         self.http_listen.map_or(0, |_| HTTP_DESCRIPTORS)
     }
 
-    /// Parses all settings, and adds their errors to `problems`. Errors are propagated only after the last setting is
-    /// parsed, so that all of them are reported.
+    /// Parses all settings, and adds their errors to `problems`. Each `?` comes after the last setting is parsed, so
+    /// that one error does not hide the others.
     fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
         let data = layers.value(&setting::DATA, value::path, problems);
         let listen = layers.value(&setting::LISTEN, value::address, problems);

@@ -2,7 +2,8 @@
 
 use strsim::levenshtein;
 
-/// Returns the name in `names` that is most similar to `wrong`, if at most about one letter in three differs.
+/// Returns the name in `names` that is most similar to the unknown name `wrong`. Returns `None` if even that name
+/// differs in more than about a third of its letters.
 pub(super) fn nearest<'a>(
     wrong: &str,
     names: impl IntoIterator<Item = &'a str>,
@@ -10,8 +11,8 @@ pub(super) fn nearest<'a>(
     names
         .into_iter()
         .map(|name| {
-            // The distance to the whole name breaks ties, such as between `etcd.listen` and `http.listen`, which have
-            // the same last part.
+            // Two names can have the same last part, like `etcd.listen` and `http.listen`. The distance to the whole
+            // name breaks such ties.
             let whole = levenshtein(wrong, name);
             (whole.min(distance_to_key(wrong, name)), whole, name)
         })
@@ -20,10 +21,14 @@ pub(super) fn nearest<'a>(
         .map(|(.., name)| name)
 }
 
-/// Returns the edit distance between `wrong` and the last part of `name`, which has the form `table.key`. This
+/// Returns the edit distance between `wrong` and the `key` part of `name`, which has the form `table.key`. This
 /// recognises a key that was written without its table.
 ///
-/// Returns 0 if `wrong` is only the table, is `name` with an extra table in front, or differs from `name` only in case.
+/// Returns 0 for three other common mistakes. With the name `log.spares`, these are:
+///
+/// * the table alone: `log`;
+/// * an extra table in front: `margay.log.spares`;
+/// * a difference only in case: `LOG.SPARES`.
 fn distance_to_key(wrong: &str, name: &str) -> usize {
     let (table, key) = name.rsplit_once('.').unwrap_or((name, name));
     let has_extra_table = wrong.split_once('.').is_some_and(|(_, rest)| rest == name);

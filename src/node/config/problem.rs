@@ -1,5 +1,5 @@
-//! The errors that are found in a node's settings. A problem usually has a location, and may suggest the name that was
-//! probably meant.
+//! Describes the errors in a node's settings, which are called *problems*. A problem usually has a location, and may
+//! suggest the name that was probably meant.
 //!
 //! All problems are collected and sorted by location. `margay check config` lists them all, so that a file can be
 //! corrected in one pass.
@@ -25,17 +25,18 @@ pub enum Subject {
 /// One error in a node's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The message code, which identifies the kind of problem and its explanation.
+    /// The kind of problem, as one of Margay's documented message codes.
     pub code: Code,
     /// The setting, file, profile or flag that the problem concerns.
     pub subject: Subject,
     /// The rejected value, if the problem is an invalid value.
     pub value: Option<String>,
-    /// The location of the problem. `None` if it has no location, as for a missing value.
+    /// The location of the problem, such as a line of a file or a flag. `None` if there is none, as for a missing
+    /// value.
     pub source: Option<Source>,
     /// What is wrong, if the code alone does not explain it.
     pub reason: Option<String>,
-    /// The name that was probably meant.
+    /// The valid name that is most similar to an unknown name, and was probably meant.
     pub nearest: Option<String>,
     /// Advice on how to fix the problem. It is shown if `nearest` is `None`.
     pub remedy: Option<String>,
@@ -80,7 +81,8 @@ impl Problem {
         }
     }
 
-    /// Creates the problem for an unknown `key`. `part` is the part of the key that is not among the valid `names`.
+    /// Creates the problem for an unknown `key`. `part` is the unknown part of the key, or all of it. `names` lists
+    /// what would be valid in its place.
     pub(super) fn unknown_key(key: &str, part: &str, names: &[&str]) -> Self {
         let remedy = format!("it is one of: {}", names.join(", "));
         Self::new(Code::UnknownSetting, Subject::Setting(key.to_owned()))
@@ -173,7 +175,7 @@ impl From<&Problem> for Failure {
     }
 }
 
-/// Reports the first problem and the number of further problems. `margay check config` lists all problems instead.
+/// Converts the list to a single error, which has the first problem and the number of further problems.
 impl From<Problems> for Failure {
     fn from(problems: Problems) -> Self {
         let (first, rest) = problems

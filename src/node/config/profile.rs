@@ -1,15 +1,15 @@
 //! Reads tuning profiles. A profile is a TOML file with the settings for one kind of host, and with expectations that
-//! such a host should meet. The profiles that come with Margay are embedded in the binary.
+//! such a host should meet. The profiles that come with Margay are embedded in the binary. A profile has these parts:
 //!
 //! ```text
 //!   extends = "nvme"    the profile that this one inherits from; every profile inherits from `base`
 //!   [node]              settings of the node
-//!   [expects.FACT]      what `margay check host` and `margay check disk` verify about the host
-//!   [proof]             the load under which to compare the profile with the default settings
+//!   [expects.FACT]      an expectation for one property of the host, such as `kernel`
+//!   [proof]             a benchmark for comparing the profile with the default settings
 //! ```
 //!
-//! A starting node parses the whole profile, but does not check the expectations, because a badly tuned host must still
-//! serve. A profile cannot contain cluster-wide settings.
+//! `margay check host` and `margay check disk` check the expectations. A starting node only parses them, so that it
+//! also runs on a badly tuned host. A profile cannot contain cluster-wide settings.
 
 use super::expectation::Expectation;
 use super::fact::Fact;
@@ -65,15 +65,15 @@ pub struct Profile {
     pub(super) settings: Vec<(Entry, Source)>,
     /// The expectations that the host should meet.
     pub expects: BTreeMap<Fact, Expectation>,
-    /// The command line that generates the load for which the profile is tuned.
+    /// The key `run` of `[proof]`: the command line of a benchmark with the load for which the profile is tuned.
     pub proof_run: Option<String>,
-    /// The results of the `proof_run` command that should be compared, such as `p99`.
+    /// The key `compare` of `[proof]`: which of the benchmark's results to compare, such as `p99`.
     pub proof_compare: Option<String>,
 }
 
 impl Profile {
-    /// The name of the profile that all others inherit from. It has the expectations that apply to every node, and no
-    /// settings.
+    /// The name of the profile that all others inherit from. It contains no settings, only the expectations that apply
+    /// to every host.
     pub const BASE: &str = "base";
 
     /// Returns whether `name` refers to an existing file, and not to an embedded profile.
@@ -132,7 +132,8 @@ impl Profile {
     }
 }
 
-/// Returns the entries of the profile `name`, then those of the profile that it extends, and so on.
+/// Returns one list of entries for each profile in a chain: first for `name`, then for the profile that it extends, and
+/// so on.
 fn read_extends_chain(name: &str, problems: &mut Vec<Problem>) -> Vec<Vec<(Entry, Source)>> {
     let mut files = Vec::new();
     let mut seen = Vec::new();
@@ -184,7 +185,7 @@ fn read_toml(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>
     if !Path::new(name).exists() {
         return Err(Box::new(unknown_profile(name)));
     }
-    // A pipe has no canonical path.
+    // A pipe, such as `/dev/stdin`, has no canonical path, so fall back to the name.
     let path = fs::canonicalize(name).unwrap_or_else(|_| name.into());
     if seen.contains(&path) {
         let problem = Problem::new(Code::ValueRefused, Subject::Setting(EXTENDS.to_owned()));
@@ -234,7 +235,8 @@ pub(super) fn unreadable_file(name: &str, error: &io::Error) -> Problem {
 fn unknown_profile(name: &str) -> Problem {
     let names = PROFILES.map(|(known, _)| known);
     let remedy = format!("give a file, or one of: {}", names.join(", "));
-    // A misspelt profile name in `extends` was taken for a file, so `resolve_parent` may have prepended a folder.
+    // `resolve_parent` treats a misspelt profile name as a file, and may prepend a folder. Ignore that folder when
+    // looking for a similar name.
     let last = name.rsplit_once('/').map_or(name, |(_, last)| last);
     Problem::new(Code::UnknownProfile, Subject::Profile(name.to_owned()))
         .nearest_or(nearest(last, names), remedy)

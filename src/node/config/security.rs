@@ -1,5 +1,5 @@
-//! Parses the TLS settings of a node. They are read together because they depend on each other: unless `security.mode`
-//! is `off`, the CA file, the certificate, the key and the administrators are all required.
+//! Parses the TLS settings of a node. They are read together because they depend on each other. If `security.mode` is
+//! not `off`, four more settings are required: `security.ca`, `security.cert`, `security.key` and `security.admin`.
 
 use super::layers::Layers;
 use super::problem::{Problem, Subject};
@@ -33,7 +33,7 @@ impl SecurityMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HttpTls {
-    /// The HTTP port follows `security.mode`, like the node's main port.
+    /// The HTTP port treats plain text and client certificates like the node's main port, as set by `security.mode`.
     Auto,
     /// The HTTP port accepts only TLS, but clients need no certificate.
     Server,
@@ -44,7 +44,8 @@ pub enum HttpTls {
 }
 
 impl HttpTls {
-    /// Returns whether the HTTP port requires certificates from its TLS clients, or `None` if the port has no TLS.
+    /// Returns whether the HTTP port of a node with TLS requires or ignores client certificates. Returns `None` for
+    /// `Off`.
     #[must_use]
     pub const fn client_certificates(self) -> Option<margay_tls::ClientCertificates> {
         match self {
@@ -67,7 +68,8 @@ pub struct SecurityConfig {
     pub certificate: PathBuf,
     /// `security.key`: the file with the node's private key.
     pub key: PathBuf,
-    /// `security.admin`: the certificate names that have all rights at this node.
+    /// `security.admin`: the administrators. A client whose certificate has one of these names has all rights at this
+    /// node.
     pub administrators: Vec<String>,
     /// `http.tls`: how the HTTP port uses TLS.
     pub http: HttpTls,
@@ -91,6 +93,8 @@ impl SecurityConfig {
 
     /// Parses the TLS settings, and adds errors to `problems`. Returns `None` if the mode is `off`, or if a required
     /// setting has no valid value.
+    ///
+    /// A required setting counts as missing if it is `none`, or has nothing but commas and spaces.
     pub(super) fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
         let mode = layers.value(&setting::SECURITY_MODE, mode, problems);
         let http = layers.value(&setting::HTTP_TLS, http, problems);
@@ -147,12 +151,14 @@ pub(super) fn lacks_mode(layers: &Layers) -> bool {
         && certificate.is_some_and(|(path, _)| path.trim() != setting::NONE)
 }
 
+/// Returns the problem for a setting that is not set, although another setting requires it.
 pub(super) fn missing_value(setting: &Setting, reason: &str) -> Problem {
     Problem::new(Code::ValueMissing, Subject::Setting(setting.key.to_owned()))
         .reason(reason)
         .remedy(format!("set it: {}", setting.unit))
 }
 
+/// Parses `security.mode`. Returns `Ok(None)` for `off`.
 fn mode(_: &Setting, text: &str) -> Result<Option<SecurityMode>, String> {
     match text.trim() {
         "off" => Ok(None),
@@ -162,6 +168,7 @@ fn mode(_: &Setting, text: &str) -> Result<Option<SecurityMode>, String> {
     }
 }
 
+/// Parses `http.tls`.
 fn http(_: &Setting, text: &str) -> Result<HttpTls, String> {
     match text.trim() {
         "auto" => Ok(HttpTls::Auto),

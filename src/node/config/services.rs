@@ -1,8 +1,8 @@
 //! Parses the settings for the tasks that a node performs besides running replicas:
 //!
-//! * founding a new cluster;
-//! * running a *door*, a proxy that serves etcd's API;
-//! * running a *gateway*, a proxy that serves JSON.
+//! * creating a new cluster, which is called *founding* it;
+//! * running a proxy that serves etcd's API, called the *door*;
+//! * running a proxy that serves JSON, called the *gateway*.
 
 use super::endpoint::Endpoint;
 use super::layers::Layers;
@@ -14,8 +14,8 @@ use core::net::SocketAddr;
 use std::time::UNIX_EPOCH;
 use toml::value::{Datetime, Offset};
 
-/// The settings `cluster.*`, with which nodes that have no cluster yet found a new one. Present only if `cluster.nodes`
-/// is set.
+/// The settings `cluster.*`, for founding a cluster. Nodes that do not belong to a cluster use them to create a new
+/// one. Present only if `cluster.nodes` is set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FoundingConfig {
@@ -23,7 +23,7 @@ pub struct FoundingConfig {
     pub name: String,
     /// `cluster.nodes`: the founding nodes, each as `host:port`.
     pub nodes: Vec<String>,
-    /// `cluster.found_until`: the time until which the cluster may be founded, in seconds since 1970.
+    /// `cluster.found_until`: the deadline for founding the cluster, in seconds since 1970.
     pub until_seconds: Option<u64>,
 }
 
@@ -46,8 +46,7 @@ pub struct ServicesConfig {
     pub founding: Option<FoundingConfig>,
     /// `etcd.listen` and `etcd.options`: the settings of the door (the etcd proxy), if the node runs one.
     pub etcd: Option<DoorConfig>,
-    /// `etcd.create`: whether the keyspace (named data set) that the door serves is created when the cluster is
-    /// founded.
+    /// `etcd.create`: whether founding the cluster also creates the keyspace (named data set) that the door serves.
     pub creates_store: bool,
     /// `gateway.*`: the settings of the gateway (the JSON proxy), if the node runs one.
     pub gateway: Option<DoorConfig>,
@@ -74,7 +73,7 @@ impl ServicesConfig {
         }
     }
 
-    /// Returns the door and the gateway, if they are enabled, each with the key of its `listen` setting.
+    /// Returns the enabled proxies (door and gateway), each with the key of its `listen` setting.
     pub fn doors(&self) -> impl Iterator<Item = (&'static str, &DoorConfig)> {
         let both = [
             (setting::ETCD_LISTEN.key, &self.etcd),
@@ -86,6 +85,8 @@ impl ServicesConfig {
 }
 
 impl FoundingConfig {
+    /// Parses the settings `cluster.*`, and adds errors to `problems`. Returns `None` if `cluster.nodes` is not set, or
+    /// if a required value is missing or invalid.
     fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
         let name = layers.value(&setting::CLUSTER_NAME, name, problems);
         let nodes = layers.value(&setting::CLUSTER_NODES, nodes, problems);
@@ -110,16 +111,18 @@ impl FoundingConfig {
     }
 }
 
-/// Returns the trimmed text, or `None` if it is empty or `none`. Empty text counts as unset, because a configuration
-/// template produces it for a variable that the user has not set.
+/// Returns the trimmed text, or `None` if it is empty or `none`. Empty text counts as unset, because that is what a
+/// configuration template produces for a variable without a value.
 fn non_empty(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|it| !it.is_empty() && *it != NONE)
 }
 
+/// Parses `cluster.name`.
 fn name(_: &Setting, text: &str) -> Result<Option<String>, String> {
     Ok(non_empty(text).map(str::to_owned))
 }
 
+/// Parses `cluster.nodes`, a comma-separated list. Each node is normalised to `host:port`.
 fn nodes(_: &Setting, text: &str) -> Result<Vec<String>, String> {
     let names = non_empty(text).into_iter().flat_map(|it| it.split(','));
     names
@@ -150,6 +153,7 @@ fn unix_seconds(text: &str) -> Option<u64> {
     local_seconds.checked_add_signed(-60 * offset_minutes)
 }
 
+/// Parses a comma-separated list of socket addresses. Returns an empty list for `off`.
 fn addresses(_: &Setting, text: &str) -> Result<Vec<SocketAddr>, String> {
     if text.trim() == "off" {
         return Ok(Vec::new());

@@ -1,5 +1,8 @@
 //! Defines all settings of a node, each with its default, its unit, its range and a description of its effect. The
-//! parser and `margay config reference` both use this table.
+//! parser and `margay config reference` both use these definitions.
+//!
+//! The descriptions are shown to operators, and use the terms of the manual. A *shard* is one of the node's per-core
+//! threads. The *door* is the proxy for etcd's API. To *found* a cluster is to create it.
 
 use std::fmt;
 
@@ -63,7 +66,7 @@ impl fmt::Display for Range {
     }
 }
 
-/// When a changed value of a setting takes effect.
+/// Whether a change of a setting needs a restart. All settings need one, so there is a single variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
     /// The change takes effect at the next start of the process.
@@ -79,11 +82,12 @@ pub struct Setting {
     pub default: Option<&'static str>,
     /// The allowed range, if the setting is a number and declares one.
     pub range: Option<Range>,
-    /// The unit of a number, or the form of a textual value, such as `address:port`.
+    /// The unit of a number, such as `microseconds`. For a setting that is not a number, its syntax, such as
+    /// `address:port`.
     pub unit: &'static str,
     /// A description for operators: what the setting does, and what changing it costs.
     pub consequence: &'static str,
-    /// When a changed value takes effect.
+    /// Whether a change needs a restart.
     pub restart: Restart,
 }
 
@@ -459,7 +463,7 @@ pub const SETTINGS: [&Setting; 31] = [
     &HTTP_HOSTS,
 ];
 
-/// A limit on the number of settings, so that an operator can know them all.
+/// A deliberate limit on the number of settings, which keeps them few enough for an operator to know.
 const SETTINGS_MAX: usize = 31;
 
 const _: () = assert!(SETTINGS.len() <= SETTINGS_MAX);

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 
 /// Direct I/O writes whole blocks of this size, so file sizes are multiples of it.
 const BLOCK_BYTES: u64 = 4096;
-/// The smallest accepted `memory.limit`. A node needs most of this memory even without any state, so a smaller number
-/// probably lacks its unit.
+/// The smallest accepted `memory.limit`. Even a node without data needs most of this much. A smaller value is probably
+/// a number whose unit was forgotten.
 const MEMORY_BYTES_MIN: u64 = 128 << 20;
 
 pub(super) fn path(_: &Setting, text: &str) -> Result<PathBuf, String> {
@@ -20,6 +20,7 @@ pub(super) fn path(_: &Setting, text: &str) -> Result<PathBuf, String> {
     Ok(PathBuf::from(text))
 }
 
+/// Parses an IP address with an optional port. Without a port, the default port is used.
 pub(super) fn address(_: &Setting, text: &str) -> Result<SocketAddr, String> {
     let endpoint: Endpoint = text.parse()?;
     let address = endpoint.to_string().parse();
@@ -77,7 +78,8 @@ pub(super) fn bandwidth(setting: &Setting, text: &str) -> Result<Option<u64>, St
     {
         return Err("that may mean bits: write the bytes of a second, such as 125MB".to_owned());
     }
-    // Cloud providers use MB for 1,000,000 bytes. If MiB was meant, the limit is slightly too low, which is harmless.
+    // Read MB as 1,000,000 bytes, as cloud providers do. If the user meant MiB, the limit is about 5% too low, which is
+    // harmless.
     let bytes = match text
         .strip_suffix("MB")
         .and_then(|it| it.trim().parse::<u64>().ok())

@@ -1,7 +1,7 @@
 //! Records the node's request rates and latencies over the last minutes, for the charts of the status page.
 //!
-//! Each shard (a core of the node) reports cumulative counters. A point of the chart is computed from their increase
-//! since the previous point.
+//! Each shard (one of the node's per-core threads) has cumulative counters. A *sample* is a copy of them. A *point* of
+//! the chart is computed from the increase of all shards' counters since the previous point.
 
 use margay_engine::limits::monitor::CHART_POINTS_MAX;
 use margay_engine::shard::{Counts, Latencies};
@@ -9,8 +9,10 @@ use margay_types::ShardId;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The measurements of one interval of the chart. Rates are per second, and latencies are in seconds. A latency is
-/// `None` if nothing was measured in the interval.
+/// The measurements of one interval of the chart.
+///
+/// `at_ms` is the time at which the interval ended. `commands`, `queries` and `applied` are rates per second. The
+/// percentiles are latencies in seconds, and are `None` if nothing was measured in the interval.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Point {
     at_ms: u64,
@@ -31,13 +33,14 @@ type TimedCounts = (u64, Counts);
 /// The recent points of the chart, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Chart {
-    /// Two samples for each shard: the one that the previous point used, and the latest. Rates are computed from the
-    /// samples' own timestamps, because shards are not sampled in step with the points.
+    /// For each shard, the sample that the previous point used, and the latest sample. Each sample has its own
+    /// timestamp, because shards are not sampled at the moment when a point is added.
     shards: BTreeMap<ShardId, (TimedCounts, TimedCounts)>,
     points: VecDeque<Point>,
 }
 
 impl Chart {
+    /// Stores the latest sample of a shard.
     pub(super) fn on_sample(&mut self, shard: ShardId, at_ns: u64, counts: &Counts) {
         let timed = || (at_ns, counts.clone());
         let known = self

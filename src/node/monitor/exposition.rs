@@ -1,5 +1,5 @@
-//! Renders the response to `/metrics` in Prometheus' text format. It reads each metric of `table::METRICS` from one
-//! snapshot of the node.
+//! Renders the response to `/metrics` in Prometheus' text exposition format. All metrics of `table::METRICS` are read
+//! from the same snapshot of the node.
 
 use super::snapshot::Snapshot;
 use super::table::{METRICS, Metric, Source};
@@ -9,6 +9,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use std::fmt;
 
+/// Returns the body of the response to `/metrics`.
 pub(super) fn exposition(snapshot: Snapshot) -> String {
     let (mut registry, mut text) = (Registry::default(), String::new());
     registry.register_collector(Box::new(snapshot));
@@ -25,6 +26,7 @@ impl Collector for Snapshot {
     }
 }
 
+/// Writes the description of one metric, followed by its values.
 fn encode(metric: &Metric, snapshot: &Snapshot, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     // The Prometheus library appends `_total` to the name of a counter itself.
     let (name, help) = (metric.name.trim_end_matches("_total"), metric.help);
@@ -60,7 +62,7 @@ mod tests {
     use margay_engine::limits::monitor::METRICS_KEYSPACES_MAX;
     use margay_engine::shard::KeyspaceInventory;
 
-    /// Dashboards and alerts of users rely on these. Add lines, and change none.
+    /// Users' dashboards and alerts rely on the metrics in `metrics.txt`. Add lines to that file, but change none.
     #[test]
     fn names_types_and_labels_stay() {
         let line = |metric: &&Metric| {

@@ -1,17 +1,18 @@
 //! Serves a node's HTTP port: Prometheus metrics, health probes and a status page.
 //!
-//! The port must answer even while a shard (a core of the node) or the disk hangs. It therefore has its own thread,
-//! which never waits for a shard or the disk without a deadline.
+//! The port must answer even while the disk or a *shard* (one of the node's per-core threads) hangs. It therefore has
+//! its own thread, which never waits for a shard or the disk without a deadline.
 //!
-//! ```text
-//!   shards ── a sample, twice a second ──> node ──> probes, chart ──┐
-//!          ── an inventory, on demand ───> exposition (table) ──────┼─> routes ──> server ──> sockets
-//!   all nodes ── their status, on demand, through another thread ───┘
-//! ```
+//! `server` accepts the connections, and `routes` answers the requests. The data comes from three places:
 //!
-//! A *sample* is a cheap copy of a shard's counters. An *inventory* has totals over all of a shard's replicas, and
-//! costs more. Expensive responses are cached and shared by requests that arrive at about the same time, so the load on
-//! the shards stays bounded however many requests arrive.
+//! * Twice a second, `node` polls each shard for a *sample*, a cheap copy of its counters. `probes` and `chart` use the
+//!   samples.
+//! * For `/metrics`, `node` also asks each shard for an *inventory*, which has totals over the shard's replicas and
+//!   costs more. `table` defines the metrics, and `exposition` renders them.
+//! * For the status page, a separate thread asks all nodes of the cluster for their state.
+//!
+//! The last two are expensive, so their responses are cached. The load on the shards thus stays bounded, however many
+//! requests arrive.
 
 mod chart;
 mod exposition;
@@ -64,16 +65,17 @@ pub struct MonitorConfig {
 
 /// A handle to the running HTTP server. Dropping it closes the port.
 pub struct Monitor {
-    /// The handles to the shards, which `attach` sets for the HTTP thread.
+    /// The handles to the shards. `attach` sets them, and the HTTP thread reads them.
     attached: Arc<OnceLock<AttachedShards>>,
-    /// The HTTP thread, and a sender that stops the thread when it is dropped.
+    /// A sender whose drop stops the HTTP thread, and the handle of that thread.
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
 impl Monitor {
-    /// Opens the HTTP port and starts its thread. Each shard is reported as recovering until `attach` has been called
-    /// and the shard has answered a poll. A shard that has recovered its log but does not answer is then reported as
-    /// hanging.
+    /// Opens the HTTP port and starts its thread.
+    ///
+    /// At first, the port reports each shard as recovering its log. After `attach`, the shards are polled. A shard that
+    /// has finished its recovery but leaves several polls unanswered is reported as hanging.
     ///
     /// # Errors
     /// Fails if the address cannot be listened on, or if a thread cannot be started.
@@ -129,7 +131,8 @@ impl Monitor {
     pub fn attach(&self, executor: &Executor<ShardCore>) {
         let mut address = executor.address();
         if address.ip().is_unspecified() {
-            // Use the IPv4 loopback address: `[::]` accepts IPv4 too, and many containers have no `::1`.
+            // The node listens on all addresses, so reach it through loopback. Use IPv4, because `[::]` accepts IPv4
+            // too, and many containers have no `::1`.
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         self.attached.get_or_init(|| AttachedShards {
@@ -160,8 +163,8 @@ fn listen_error(address: SocketAddr, error: &RuntimeError) -> RuntimeError {
     }
 }
 
-/// Starts a thread that periodically measures the disk space and the process's resource use. Each measurement is
-/// published with the time at which it began.
+/// Starts a thread that periodically measures the disk space and the process's resource use. Returns a channel with the
+/// latest measurement, and the time in nanoseconds at which that measurement began.
 ///
 /// The thread hangs if the disk hangs, so it is never joined. It exits after the receiver has been dropped.
 fn watch_usage(config: &MonitorConfig) -> io::Result<watch::Receiver<(u64, Usage)>> {

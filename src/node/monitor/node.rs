@@ -78,8 +78,8 @@ impl Node {
         });
     }
 
-    /// Polls a shard for samples, forever. At most one poll is in flight, so the polls add only one message to the
-    /// mailbox of a shard that hangs.
+    /// Polls a shard for samples, forever. A new poll is sent only after the previous one has ended, so polls do not
+    /// pile up in the mailbox of a shard that hangs.
     async fn poll_shard(self: Rc<Self>, shard: ShardId) {
         let (at, mut pending) = (usize::from(shard.number()), None);
         loop {
@@ -106,7 +106,8 @@ impl Node {
         }
     }
 
-    /// Counts a poll that the shard has not answered, unless the shard is still recovering its log.
+    /// Counts a poll that the shard has not answered. Nothing is counted until the shard has recovered its log at
+    /// startup.
     fn count_missed(&self, shard: ShardId) {
         let attached = self.attached.get();
         if attached.is_some_and(|it| it.shards.counters_of(shard).has_recovered()) {
@@ -133,7 +134,8 @@ impl Node {
         receiver
     }
 
-    /// Returns a snapshot of the node from the latest samples, without querying the shards. Its inventory is empty.
+    /// Returns a snapshot of the node from the latest samples, without querying the shards. The snapshot's inventory is
+    /// empty.
     pub(super) fn snapshot(&self) -> Snapshot {
         let (shards, mut counts) = (self.shards.borrow().clone(), Counts::default());
         for sample in shards.iter().filter_map(|shard| shard.sample.as_ref()) {
@@ -157,8 +159,10 @@ impl Node {
         }
     }
 
-    /// Returns a snapshot of the node that also has the inventories of all shards that answer in time. Shard 0 is then
-    /// asked how many replicas those shards should have but lack, and these count as health problems.
+    /// Returns a snapshot of the node that also has the inventories of all shards that answer in time.
+    ///
+    /// Shard 0 has the cluster's metadata. If it has answered, it is also asked how many replicas are missing on the
+    /// shards that answered. That number is added to the health problems as `LostReplica`.
     pub(super) async fn full_snapshot(&self) -> Snapshot {
         let began_ns = BootClock.now_ns();
         let left = || METRICS_CACHE_TIME.saturating_sub(elapsed_since(began_ns));
@@ -198,8 +202,9 @@ impl Node {
         self.chart.borrow()
     }
 
-    /// Returns the cluster's id, and the addresses at which the status page can query the cluster. The other nodes are
-    /// included, because this node may hang. Returns `None` until shard 0 reports that the node belongs to a cluster.
+    /// Returns the cluster's id, and the addresses at which the status page can query the cluster. The addresses of the
+    /// other nodes are included, because this node may hang. Returns `None` until shard 0 reports that the node belongs
+    /// to a cluster.
     pub(super) fn endpoints(&self) -> Option<(ClusterId, Vec<String>)> {
         let shards = self.shards.borrow();
         let sample = shards.first()?.sample.as_ref()?;

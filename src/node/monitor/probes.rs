@@ -1,11 +1,11 @@
-//! Computes the answers to the health probes `/livez` and `/readyz`, from the state that this node's shards (per-core
-//! threads) have last reported. A probe does not query other nodes.
+//! Computes the answers to the health probes `/livez` and `/readyz`. They are based on the latest *sample* of each
+//! shard (per-core thread) of this node, which is a copy of the shard's state. A probe does not query other nodes.
 //!
-//! A node is *live* unless one of its shards hangs. A failed liveness probe usually causes a restart, so other problems
-//! only affect readiness.
+//! A node is *live* unless one of its shards hangs. Other problems do not count, because a failed liveness probe
+//! usually gets the node restarted.
 //!
-//! A node is *ready* if there is no [`Finding`]. For example, a node with TLS is not ready after a start until it has
-//! learnt the clients' roles from group 0, the Raft group with the cluster's metadata.
+//! A node is *ready* if there is no [`Finding`], which is a reason not to send it clients. A recovering shard and a
+//! hanging disk are examples.
 
 use super::snapshot::Snapshot;
 use margay_engine::codes::Code;
@@ -23,6 +23,11 @@ pub(super) fn is_live(snapshot: &Snapshot) -> bool {
     !snapshot.shards.iter().any(|shard| shard.is_hanging())
 }
 
+/// Returns the reasons why the node is not ready.
+///
+/// In the messages, a *segment* is a file of the log, and a *machine* is a state machine. *Grants* are the clients'
+/// roles. After a start, a node with TLS is not ready until it has learnt them from *group 0*, the Raft group with the
+/// cluster's metadata.
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut add_finding = |code, text: String| findings.push(Finding { code, text });
@@ -103,7 +108,8 @@ mod tests {
     use margay_engine::shard::{Counts, ShardSample};
     use margay_types::{ClusterId, NodeId};
 
-    /// The verdict on a member whose only peer is down, after this change to its shard.
+    /// Builds a node with one shard, and with one peer that is down. Applies `change` to the shard's sample. Returns
+    /// whether the node is live, and the codes of its findings.
     fn verdict(change: fn(&mut ShardSample), missed_polls: u32) -> (bool, Vec<Code>) {
         let mut sample = ShardSample {
             driver: margay_wire::admin::IoReport::default(),

@@ -1,5 +1,5 @@
-//! Caches an HTTP response body that is expensive to compute, so that requests which arrive at about the same time
-//! share one computation.
+//! Caches an HTTP response body that is expensive to compute. Requests that arrive at about the same time then share
+//! one computation.
 
 use super::node::elapsed_since;
 use crate::runtime::BootClock;
@@ -18,8 +18,8 @@ struct CachedBody {
     max_age: Duration,
 }
 
-/// A cache for one response body. A separate task computes the body, so a cancelled request neither aborts the
-/// computation nor causes it to be repeated.
+/// A cache for one response body. A separate task computes the body. So if a request is cancelled, the computation
+/// continues, and the other requests can still use its result.
 #[derive(Default)]
 pub(super) struct ResponseCache {
     refresh_request: Notify,
@@ -27,8 +27,8 @@ pub(super) struct ResponseCache {
 }
 
 impl ResponseCache {
-    /// Creates a cache and starts its task. `make` returns a body and the duration for which it stays valid. It is
-    /// called only when a request finds no valid body.
+    /// Creates a cache and starts its task. `make` computes a body, and also returns how long that body stays valid.
+    /// The task calls `make` only when a request finds no valid body.
     pub(super) fn spawn(make: impl AsyncFn() -> (String, Duration) + 'static) -> Rc<Self> {
         let cache = Rc::new(Self::default());
         let own = Rc::clone(&cache);

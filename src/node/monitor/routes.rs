@@ -44,13 +44,13 @@ const PAGE_FILES: [(&str, &str, &str); 3] = [
     ),
 ];
 
-/// The content security policy of the status page. The page may load only from this port, and its script cannot turn
-/// text into markup.
+/// The content security policy of the status page. The page may load resources only from this port. Its script may not
+/// insert strings as HTML (Trusted Types).
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// A blocking function that queries the given cluster, at the given endpoints, for the data of the status page. On
-/// failure, it returns a message for the user.
+/// A blocking function that collects the data of the status page. Its arguments are the cluster's id and the addresses
+/// of the nodes to ask. On failure, it returns a message for the user.
 pub type DescribeFn = fn(ClusterId, &[String]) -> Result<ClusterDescription, String>;
 
 /// The state of a cluster, as the status page shows it.
@@ -62,6 +62,8 @@ pub struct ClusterDescription {
     pub group_count: usize,
 }
 
+/// Answers the requests to the HTTP port. `metrics` caches the body of `/metrics`, and `cluster` caches the body of
+/// `/page/cluster.json`.
 pub(super) struct Routes {
     node: Rc<Node>,
     metrics: Rc<ResponseCache>,
@@ -71,6 +73,7 @@ pub(super) struct Routes {
 }
 
 impl Routes {
+    /// Creates the routes, and starts the tasks that fill the two caches.
     pub(super) fn start(node: Rc<Node>, describe: DescribeFn, hosts: HostRule) -> Rc<Self> {
         let (measured, asking) = (Rc::clone(&node), Rc::clone(&node));
         let metrics = async move || {
@@ -95,8 +98,10 @@ impl Routes {
     }
 
     /// Answers a plain-text request on a port that requires TLS. The request is refused, unless it is a health probe
-    /// and `has_open_probes` is set. Such a probe gets only the verdict, such as "not ready". The reasons are left out,
-    /// because they would reveal details of the cluster.
+    /// and `has_open_probes` is set.
+    ///
+    /// Such a probe gets only the verdict, such as "not ready". The reasons for the verdict are left out, because they
+    /// would reveal details of the cluster.
     pub(super) fn answer_without_tls(
         &self,
         path: &str,
@@ -155,6 +160,8 @@ impl Routes {
         }
     }
 
+    /// Evaluates the health probe at `path`. Returns the HTTP status, the verdict, and the reasons why the node is not
+    /// ready.
     fn probe(&self, path: &str) -> (StatusCode, &'static str, Vec<probes::Finding>) {
         let snapshot = self.node.snapshot();
         let findings = probes::findings(&snapshot);
@@ -207,7 +214,8 @@ async fn describe_cluster(node: &Node, describe: DescribeFn) -> Result<ClusterDe
     let unknown = "this node knows no cluster yet";
     let (cluster, endpoints) = node.endpoints().ok_or(unknown)?;
     let (sender, receiver) = oneshot::channel();
-    // The thread is not joined. It ends by its own timeout, and a stopping node should not wait for that.
+    // The thread is not joined, so that a stopping node does not wait for it. It ends when `describe` returns or times
+    // out.
     let thread = thread::Builder::new().name("http-page".to_owned());
     let started = thread.spawn(move || drop(sender.send(describe(cluster, &endpoints))));
     started.map_err(|error| format!("cannot start a thread: {error}"))?;

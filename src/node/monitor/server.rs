@@ -20,8 +20,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
-/// How long to wait for a new connection before checking for idle connections anyway. The loop also pauses this long
-/// after a failed `accept`.
+/// The longest wait for a new connection. After it, the accept loop checks for idle connections. The loop also pauses
+/// this long after a failed `accept`.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 struct Connection {
@@ -30,6 +30,7 @@ struct Connection {
     last_used_ns: Rc<Cell<u64>>,
 }
 
+/// Runs the accept loop, forever. If there are too many connections, closes the least recently used one.
 pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option<HttpTlsPolicy>) {
     let mut connections: Vec<Connection> = Vec::new();
     let mut epoch = None;
@@ -37,8 +38,8 @@ pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option
         let accepted = timeout(POLL_INTERVAL, listener.accept()).await;
         let before = epoch;
         epoch = tls.as_ref().map(|it| it.store.current().epoch());
-        // `epoch` increases each time a certificate authority is removed from the trusted ones. All connections are
-        // then closed, so that their clients must present their certificates again.
+        // The epoch increases each time a certificate authority stops being trusted. All connections are then closed,
+        // so that their clients must present their certificates again.
         let is_over = |it: &mut Connection| {
             it.task.is_finished()
                 || elapsed_since(it.last_used_ns.get()) >= HTTP_IDLE
@@ -59,11 +60,11 @@ pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option
         }
         for Connection { task, .. } in ended {
             task.abort();
-            // The socket is closed only when the aborted task has ended.
+            // Wait for the aborted task, because its socket stays open until the task has ended.
             let _ = task.await;
         }
-        // Let the connections' tasks run. A request that arrived together with its connection is then answered before a
-        // flood of new connections can evict it.
+        // Let the connections' tasks run before the next `accept`. Otherwise a flood of new connections could evict a
+        // connection whose request has already arrived.
         yield_now().await;
     }
 }

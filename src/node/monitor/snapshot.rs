@@ -1,8 +1,8 @@
 //! The state of a node at one moment, as its HTTP thread knows it. Health probes and metrics are computed from a
 //! snapshot.
 //!
-//! The HTTP thread regularly polls each shard (a core of the node) for a *sample*, a copy of its counters. For metrics,
-//! it also requests an *inventory*, which has totals over the shard's replicas.
+//! The HTTP thread regularly polls each shard (one of the node's per-core threads) for a *sample*, a copy of the
+//! shard's counters. For metrics, it also requests an *inventory*, which has totals over the shard's replicas.
 
 use crate::runtime::host::usage::Usage;
 use margay_engine::limits::monitor::{METRICS_KEYSPACES_MAX, SHARD_POLLS_MISSED_MAX};
@@ -13,15 +13,16 @@ use margay_engine::shard::{Counts, Inventory, KeyspaceInventory, ShardSample};
 pub(super) struct ShardView {
     /// The shard's latest sample. `None` until the shard has recovered its log and answered a poll.
     pub(super) sample: Option<ShardSample>,
-    /// The number of poll intervals without an answer since the latest sample. Before the first sample, the count
-    /// starts when the shard has recovered its log. So a shard that hangs before its first answer is noticed too.
+    /// The number of poll intervals without an answer since the latest sample. If there is no sample yet, counting
+    /// starts when the shard has recovered its log.
     ///
-    /// Intervals are counted instead of measuring the time, so that no shard appears to hang after the whole process
-    /// was suspended.
+    /// This is a count and not a duration, so that suspending the whole process does not make the shards appear to
+    /// hang.
     pub(super) missed_polls: u32,
 }
 
 impl ShardView {
+    /// Returns whether the shard is still starting: it has not answered yet, but does not count as hanging.
     pub(super) fn is_recovering(&self) -> bool {
         self.sample.is_none() && !self.is_hanging()
     }
@@ -45,9 +46,9 @@ pub struct Snapshot {
     /// The inventory, summed over the shards that answered in time. It is empty unless the snapshot was taken for
     /// metrics.
     pub(super) inventory: Inventory,
-    /// The number of groups that each shard leads, for the shards that are included in `inventory`.
+    /// The number of Raft groups that each shard leads, for the shards that are included in `inventory`.
     pub(super) leaders_by_shard: Vec<(margay_types::ShardId, u64)>,
-    /// The disk space, and the processor time and memory of the process.
+    /// The disk space, and the CPU time and memory of the process. Empty if the latest measurement is too old.
     pub(super) usage: Usage,
     pub(super) up_seconds: f64,
     /// The maximum number of client connections per shard.
@@ -68,8 +69,9 @@ impl Snapshot {
         self.shards.first()?.sample.as_ref()
     }
 
-    /// Returns the keyspaces (named sets of groups) that get their own series in the metrics. These are the
-    /// `METRICS_KEYSPACES_MAX` keyspaces that are closest to one of their limits.
+    /// Returns the keyspaces (named sets of Raft groups) that get their own series in the metrics. The fullest
+    /// keyspaces are chosen, at most `METRICS_KEYSPACES_MAX` of them. A keyspace's `ratio` says how close it is to its
+    /// limit.
     pub(super) fn keyspaces(&self) -> Vec<(&String, &KeyspaceInventory)> {
         let mut keyspaces: Vec<_> = self.inventory.keyspaces.iter().collect();
         let ratio = |keyspace: &KeyspaceInventory| keyspace.ratio.unwrap_or_default();

@@ -2,8 +2,10 @@
 //! dashboard are all based on this table.
 //!
 //! The names, types and labels of the metrics are a stable interface. No label identifies a Raft group or a client, so
-//! `/metrics` stays small however many of them there are. Only a limited number of keyspaces (named sets of groups) get
-//! their own series.
+//! `/metrics` does not grow with the number of groups or clients. Only a limited number of keyspaces (named sets of
+//! groups) get their own series.
+//!
+//! A *shard* is one of the node's per-core threads, and a *sample* is a copy of its counters.
 
 use super::probes::{findings, is_live};
 use super::snapshot::{ShardView, Snapshot};
@@ -16,7 +18,7 @@ use margay_wire::admin::Formation;
 use margay_wire::code::Code as Answer;
 use std::collections::BTreeMap;
 
-/// The series of one metric. Each element has the values of the metric's labels, and the measured value.
+/// The series of one metric. Each element is one series: its label values, and its measured value.
 type Series = Vec<(Vec<String>, f64)>;
 
 /// The type of a metric, with the function that reads its values from a snapshot.
@@ -38,6 +40,8 @@ pub struct Metric {
     pub source: Source,
 }
 
+/// Generates a `Metric` constant for each row, and the list `METRICS`. The rows are grouped by dashboard section. A row
+/// has the form `CONSTANT: Type "name" [labels], "title", "help", read_function;`.
 macro_rules! metrics {
     ($($section:literal {$(
         $row:ident: $kind:ident $name:literal [$($label:literal),*],
@@ -227,8 +231,9 @@ metrics! {
     }
 }
 
-/// The codes of the health problems that put data or availability at immediate risk. The metric `health_reasons` always
-/// has a series for each of them. Most other codes have a series only while the problem lasts.
+/// The codes of the health problems that put data or availability at immediate risk. The metric `health_reasons` has a
+/// series for each of these codes even while its count is zero. Most other codes have a series only while the problem
+/// lasts.
 pub const URGENT_REASONS: [Code; 10] = [
     Code::ReplicaDiverged,
     Code::GroupSplit,
@@ -242,18 +247,22 @@ pub const URGENT_REASONS: [Code; 10] = [
     Code::StateDoesNotFit,
 ];
 
+/// Returns a single series without labels.
 fn single(value: u64) -> Series {
     vec![(Vec::new(), value as f64)]
 }
 
+/// Returns one series with one label.
 fn labelled(label: impl ToString, value: u64) -> (Vec<String>, f64) {
     (vec![label.to_string()], value as f64)
 }
 
+/// Returns a single series with the sum of a value over all shards.
 fn sum(snapshot: &Snapshot, of: fn(&ShardSample) -> u64) -> Series {
     single(snapshot.samples().map(of).sum())
 }
 
+/// Returns a single series with a figure about the node's memory, from the first sample that has such figures.
 fn memory(snapshot: &Snapshot, of: fn(MemoryUse) -> u64) -> Series {
     snapshot
         .samples()
@@ -292,6 +301,8 @@ fn by_keyspace(snapshot: &Snapshot, of: fn(&KeyspaceInventory) -> Option<f64>) -
     keyspaces.collect()
 }
 
+/// Returns the time of each keyspace's last backup, or 0 if it has none. If there are too many keyspaces, those with
+/// the oldest backups are chosen.
 fn backups(snapshot: &Snapshot) -> Series {
     let mut all: Vec<_> = snapshot.inventory.backups.iter().collect();
     all.sort_by_key(|it| it.taken_seconds);
@@ -310,6 +321,7 @@ fn machine_gauges(snapshot: &Snapshot) -> Series {
     series
 }
 
+/// Returns the number of health problems for each message code. A code is written as `M` followed by its number.
 fn reasons(snapshot: &Snapshot) -> Series {
     let mut counts: BTreeMap<u16, u64> = URGENT_REASONS.map(|code| (code.number(), 0)).into();
     counts.insert(Code::CertificateExpires.number(), 0);
@@ -322,7 +334,7 @@ fn reasons(snapshot: &Snapshot) -> Series {
 }
 
 fn peers(snapshot: &Snapshot) -> Series {
-    // Report no peers while shard 0 hangs, because its last sample is out of date.
+    // Only shard 0 reports the peers. Omit them while it hangs, because its last sample is out of date.
     let first = snapshot.shards.first().filter(|shard| shard.is_serving());
     let peers = first
         .into_iter()
@@ -332,10 +344,10 @@ fn peers(snapshot: &Snapshot) -> Series {
     peers.collect()
 }
 
-/// Returns the number of refused requests for each response code. Every code has a series from the start, because
-/// Prometheus' `rate` would otherwise miss the first refusals.
+/// Returns the number of refused requests for each response code, labelled with the code's name in snake case. Every
+/// code has a series even while its count is zero, because Prometheus' `rate` would otherwise miss the first refusals.
 fn refusals(snapshot: &Snapshot) -> Series {
-    // The codes from `VersionRefused` on refuse a connection, not a request.
+    // `VersionRefused` and the later codes refuse a connection, not a request, so they are left out.
     let is_refusal = |code: &&Answer| (Answer::NotLeader..Answer::VersionRefused).contains(*code);
     let series = |code: &Answer| {
         let mut name = String::new();
@@ -353,6 +365,7 @@ fn refusals(snapshot: &Snapshot) -> Series {
     Answer::ALL.iter().filter(is_refusal).map(series).collect()
 }
 
+/// Returns a series with the value 1, labelled with the cluster's name, the node's number and the version.
 fn info(snapshot: &Snapshot) -> Series {
     let (cluster, node) = match snapshot.shard_0_sample().map(|sample| &sample.formation) {
         Some(Formation::Member { name, node, .. }) => (name.clone(), node.number().to_string()),
@@ -364,6 +377,8 @@ fn info(snapshot: &Snapshot) -> Series {
     )]
 }
 
+/// Returns a series with the value 1, labelled with the I/O driver, the kind of file access, and the reasons for any
+/// fallback to epoll or buffered files.
 fn driver(snapshot: &Snapshot) -> Series {
     let series = |ShardSample { driver: io, .. }: &ShardSample| {
         let reasons = io.epoll_because.iter().chain(&io.buffered_because);

@@ -11,10 +11,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
-/// The minimum time between two log messages about failed handshakes.
+/// The minimum time between two log messages of one thread about failed handshakes.
 const REFUSAL_LOG_INTERVAL_NS: u64 = 2_000_000_000;
 
 thread_local! {
+    /// The time before which this thread logs no further failed handshake.
     static QUIET_UNTIL_NS: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -27,15 +28,16 @@ pub struct HttpTlsPolicy {
     pub clients: ClientCertificates,
     /// Whether connections without TLS are served too.
     pub allows_plain: bool,
-    /// Whether health probes are answered in plain text even if `allows_plain` is false.
+    /// Whether the health probes (`/livez` and `/readyz`) are answered in plain text even if `allows_plain` is false.
     pub has_open_probes: bool,
 }
 
+/// A byte stream, with or without TLS.
 pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
 
-/// A connection that is ready for HTTP, with the decision whether its requests are served.
+/// A connection that is ready for HTTP. The variant says whether its requests may be served.
 pub(super) enum HttpSocket {
     /// A connection, with or without TLS, whose requests may be served.
     Allowed(Box<dyn Socket>),
@@ -44,8 +46,11 @@ pub(super) enum HttpSocket {
     NeedsTls(Box<dyn Socket>),
 }
 
-/// Detects whether a new connection uses TLS, and if so performs the handshake. Returns `None` if the connection or the
-/// handshake fails. A client whose handshake is refused gets a TLS alert with the reason.
+/// Detects whether a new connection uses TLS, and if so performs the handshake. Without a `policy`, the connection is
+/// served in plain text.
+///
+/// Returns `None` if the connection or the handshake fails. A client whose handshake is refused gets a TLS alert with
+/// the reason.
 pub(super) async fn admit(socket: TcpStream, policy: Option<HttpTlsPolicy>) -> Option<HttpSocket> {
     let Some(policy) = policy else {
         return Some(HttpSocket::Allowed(Box::new(socket)));
@@ -65,7 +70,8 @@ pub(super) async fn admit(socket: TcpStream, policy: Option<HttpTlsPolicy>) -> O
         Ok(stream) => return Some(HttpSocket::Allowed(Box::new(stream))),
         Err(error) => error,
     };
-    // An error that is not a TLS error usually means that the client has disconnected, and is not logged.
+    // Each `?` returns without logging if the error is not a TLS error. Such an error usually means that the client has
+    // disconnected.
     let cause = Failure::of(error.get_ref()?.downcast_ref()?, credentials.certificate());
     let now_ns = BootClock.now_ns();
     if now_ns >= QUIET_UNTIL_NS.get() {

@@ -1,4 +1,4 @@
-//! Reads the clocks of the operating system. The shards and the runtime get the time through `BootClock`.
+//! Implements the `Clock` trait with the clocks of the operating system.
 
 use margay_engine::shard::{Clock, ThreadTime};
 use nix::sys::resource::{UsageWho, getrusage};
@@ -6,8 +6,8 @@ use rustix::time::{ClockId, clock_gettime};
 use std::fs;
 use std::time::Duration;
 
-/// A clock that reads `CLOCK_BOOTTIME`. It never goes backwards, and keeps running while the process is stopped or the
-/// host is suspended.
+/// A clock whose `now_ns` reads `CLOCK_BOOTTIME`. That time never goes backwards, and keeps running while the process
+/// is stopped or the host is suspended.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BootClock;
 
@@ -16,8 +16,8 @@ impl Clock for BootClock {
         read_ns(ClockId::Boottime)
     }
 
-    /// Returns the total time that this thread has waited for a processor, in nanoseconds. Always returns 0 if the
-    /// kernel does not provide this statistic.
+    /// Returns the total time that this thread has waited for a processor, in nanoseconds. This is the second number in
+    /// the thread's `schedstat` file. Returns 0 if the kernel does not provide the file.
     fn waited_ns(&self) -> u64 {
         let schedstat = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
         let mut numbers = schedstat.split_whitespace();
@@ -35,6 +35,7 @@ impl Clock for BootClock {
         Some(ThreadTime::new(ran_ns, sleep_count))
     }
 
+    /// Returns the wall-clock time in milliseconds since 1970.
     fn date_ms(&self) -> Option<u64> {
         let time = clock_gettime(ClockId::Realtime);
         Some(u64::try_from(time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).unwrap_or(0))
@@ -74,7 +75,7 @@ mod tests {
         assert_eq!(after.lost_ns(before, 200_000_000), None);
     }
 
-    /// It has the processor at once when it wants one again.
+    /// Time spent sleeping does not count as time spent waiting for a processor.
     #[test]
     fn a_thread_that_sleeps_waits_for_no_processor() {
         let (now_ns, waited_ns) = (BootClock.now_ns(), BootClock.waited_ns());

@@ -1,11 +1,16 @@
 //! Defines `Core`, the interface through which an event loop reports events to its shard.
 //!
-//! A node is divided into *shards*, each with its own thread and event loop. The loop works in *turns*: it calls
-//! `begin_turn`, then reports the events, and then calls `end_turn`. After that, it submits the messages and disk
-//! writes that the shard has queued. If the loop closes a connection while doing so, it tells the shard without waiting
-//! for the next turn. No call may block, and calls never overlap.
+//! A node is divided into *shards*, each with its own thread and event loop. The loop works in *turns*. In each turn,
+//! it calls `begin_turn`, reports the events, and calls `end_turn`. Then it submits the messages and disk writes that
+//! the shard has queued. If a connection closes during that last step, the loop reports the closing at once, between
+//! two turns. No call may block, and calls never overlap.
 //!
-//! A *peer* is a shard of another node. A *hello* is the first message on a connection, and identifies its sender.
+//! Terms:
+//! * A *peer* is a shard of another node.
+//! * A *hello* is the first message on a connection, and identifies its sender.
+//! * A *boot id* (type `ProcessLife`) identifies one run of a node's process.
+//! * A *forced recovery* is an operator's order that the cluster's metadata group continue without its quorum. It
+//!   excludes the lost nodes from the cluster.
 
 use margay_engine::codes::Code;
 use margay_engine::shard::{ConnectionId, NodeLocations, PeerId, Principal, SiblingMessage};
@@ -21,10 +26,10 @@ use std::io;
 pub struct Identity {
     /// The id of the cluster, or zero while the node belongs to no cluster.
     pub cluster: ClusterId,
-    /// The id of the node, or 0 while it belongs to no cluster. Of two nodes, the one with the smaller id normally
-    /// opens the connection.
+    /// The id of the node, or 0 while it belongs to no cluster. When two nodes connect, the node with the smaller id
+    /// normally opens the connection.
     pub node: NodeId,
-    /// The identity of the node's data directory.
+    /// The id of the node's data directory.
     pub incarnation: Incarnation,
     /// The id of this run of the process.
     pub boot_id: ProcessLife,
@@ -32,8 +37,8 @@ pub struct Identity {
     pub shard: ShardId,
     /// The number of shards on the node.
     pub shard_count: u16,
-    /// The cluster version that is in force (`Rules` is a version number). Nodes that do not support this version are
-    /// refused.
+    /// The version of the cluster protocol that is in force (`Rules` is a version number). Nodes that do not support
+    /// this version are refused.
     pub rules: Rules,
 }
 
@@ -42,12 +47,12 @@ pub struct Identity {
 pub struct PeerHello {
     /// The id of the current run of the peer's process.
     pub boot_id: ProcessLife,
-    /// The newest cluster version that the peer supports.
+    /// The newest version of the cluster protocol that the peer supports.
     pub newest: Rules,
 }
 
-/// The event handlers of a shard, which its event loop calls. The name does not refer to a CPU core. No method may
-/// block.
+/// The event handlers of a shard, which its event loop calls. Here "core" means the shard's logic, and not a CPU core.
+/// No method may block.
 pub trait Core {
     /// Returns the identity that this shard currently presents on its connections.
     fn identity(&self) -> Identity;
@@ -79,12 +84,9 @@ pub trait Core {
 
     /// Decides whether the process with the given boot id may connect as a peer.
     ///
-    /// `_counts` has two numbers from the peer's hello. They help to recognise a process that runs on a copy of a
-    /// node's data directory:
-    ///
-    /// * how many times the peer's node has moved to a new address;
-    /// * how many *forced recoveries* it knows of, in which an operator let the cluster's metadata group continue
-    ///   without its quorum.
+    /// `_counts` comes from the peer's hello. It says how often the peer's node has moved to a new address, and how
+    /// many forced recoveries that node knows of. These numbers help to recognise a process that runs on a copy of a
+    /// node's data directory.
     ///
     /// # Errors
     /// Returns the code with which the connection is refused.
@@ -97,18 +99,21 @@ pub trait Core {
         Ok(())
     }
 
-    /// Returns the addresses and `Counts` with which the runtime detects two processes that claim to be the same node,
-    /// for example after a data directory was copied.
+    /// Returns the data that the runtime needs to detect two processes that claim to be the same node, for example
+    /// after a data directory was copied. The data includes this node's address, and the addresses to probe (see
+    /// `on_probed`).
     fn node_locations(&self) -> NodeLocations {
         NodeLocations::default()
     }
 
-    /// Reports which process has answered a probe (a test connection) to another node's address. The runtime probes a
-    /// node if two processes claim to be that node, or if a forced recovery has excluded it from the cluster.
+    /// Called when another node has answered a *probe*, a test connection to its address. The arguments identify the
+    /// process that has answered.
+    ///
+    /// The runtime probes a node if two processes claim to be that node, or if a forced recovery has excluded the node.
     fn on_probed(&mut self, _incarnation: Incarnation, _boot_id: ProcessLife) {}
 
-    /// Called when another process turns out to be the real instance of this node. This process must then exit. The
-    /// argument explains the reason.
+    /// Called when this process turns out to be a duplicate, because another process is the real instance of this node.
+    /// This process must then exit. `_reason` is a text for the operator.
     fn on_duplicate_node(&mut self, _reason: &str) {}
 
     /// Called when a connection to a peer is established. Between two such calls for the same peer, there is always a
@@ -130,23 +135,22 @@ pub trait Core {
     /// Returns the *introduction* of this node: a frame with its table of the cluster's nodes. An empty vector means
     /// that there is nothing to send.
     ///
-    /// A connection between two nodes of a cluster is refused if one does not know the other. Before it closes, the
-    /// runtime sends this frame, so that the other side can update an outdated table. The runtime also sends the frame
-    /// on some probes (see `on_probed`).
+    /// A connection between two nodes of a cluster is refused if one node is missing from the other's table. The
+    /// runtime sends the introduction before it closes such a connection, so that the other side can update an outdated
+    /// table. The runtime also sends it on some probes (see `on_probed`).
     fn introduction(&self) -> Vec<u8> {
         Vec::new()
     }
 
-    /// Called with the other node's table of nodes (see `introduction`), on a connection that this node has opened.
+    /// Called with another node's introduction, if this node has opened the connection.
     fn on_introduction(&mut self, _frame: AnyFrame<'_>) {}
 
-    /// Called with the other node's table of nodes (see `introduction`), on a connection that the other node has
-    /// opened.
+    /// Called with another node's introduction, if that node (the *caller*) has opened the connection.
     fn on_introduction_of_caller(&mut self, frame: AnyFrame<'_>) {
         self.on_introduction(frame);
     }
 
-    /// Called for each message from another shard of this node.
+    /// Called for each message from a *sibling*, which is another shard of this node.
     fn on_sibling_message(&mut self, from: ShardId, message: SiblingMessage);
 
     /// Called when a durable write has completed. `result` is the number of bytes that were made durable, or the error.
@@ -164,7 +168,7 @@ pub trait Core {
     /// `is_stopped` returns `true`, or until a timeout.
     fn request_stop(&mut self);
 
-    /// Returns how much time the shard needs for its shutdown in addition to the usual timeout, in nanoseconds.
+    /// Returns by how many nanoseconds the shard wants to extend the timeout of its shutdown.
     fn stop_delay_ns(&self) -> u64 {
         0
     }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use thiserror::Error;
 
-/// Why the server cannot start or continue.
+/// The reason why the server cannot start or continue.
 #[derive(Debug, Error)]
 pub enum RuntimeError {
     /// io_uring is forbidden, or the kernel lacks it. The message says which setting to change.
@@ -17,7 +17,7 @@ pub enum RuntimeError {
         /// The system call that failed, and the likely cause.
         refusal: UringRefusal,
     },
-    /// Another process holds the data directory. Stop it, or use another directory.
+    /// Another process holds the lock on the data directory. Stop that process, or use another directory.
     #[error(
         "data directory is in use\n  directory  {}\n  held by    process {holder}\n  \
          do         stop that process, or use another directory",
@@ -35,8 +35,8 @@ pub enum RuntimeError {
         /// The marker file that the other process has created in the data directory.
         marker: PathBuf,
     },
-    /// The data directory was deleted, moved or unmounted while the node ran. Put it back before you start the node
-    /// again.
+    /// The data directory was deleted, moved or unmounted while the node ran. Restore the directory before you start
+    /// the node again.
     #[error("{} disappeared while the node ran", missing.display())]
     DirectoryGone {
         /// The data directory.
@@ -44,8 +44,8 @@ pub enum RuntimeError {
         /// The path that is missing or was replaced.
         missing: PathBuf,
     },
-    /// An operation on the lock file or the marker file has failed, such as creating it. Check the owner and the mode
-    /// of the directory.
+    /// An operation on the data directory's lock file or marker file has failed. The marker file supplements the lock
+    /// where locks are unreliable. Check the owner and the mode of the directory.
     #[error("cannot lock data directory {}: {source}", directory.display())]
     Lock {
         /// The data directory.
@@ -61,7 +61,8 @@ pub enum RuntimeError {
         /// The kernel's reason.
         source: io::Error,
     },
-    /// The file system has no direct I/O, and `io.direct` is `on`. Use ext4 or XFS on a block device.
+    /// The file system does not support direct I/O, but the setting `io.direct` is `on`. Use ext4 or XFS on a block
+    /// device.
     #[error(
         "no direct I/O in {}: {reason}\n  do  put the data directory on ext4 or XFS on a block device",
         directory.display()
@@ -72,7 +73,7 @@ pub enum RuntimeError {
         /// The operation that failed, and its error.
         reason: String,
     },
-    /// Another process uses the port. Stop it, or change `listen`.
+    /// Another process uses the port. Stop that process, or change the setting `listen`.
     #[error(
         "port {} is in use\n  address  {address}\n  do       stop the other process \
          (ss -ltnp 'sport = :{}'), or listen elsewhere",
@@ -108,7 +109,8 @@ pub enum RuntimeError {
         /// The kernel's reason.
         source: io::Error,
     },
-    /// The thread of a shard could not be started, or could not be pinned to its CPU.
+    /// The thread of a shard (the part of a server that runs on one CPU core) could not be started, or could not be
+    /// pinned to its core.
     #[error("cannot start shard {shard}: {reason}")]
     Executor {
         /// The shard.
@@ -116,7 +118,7 @@ pub enum RuntimeError {
         /// The kernel's reason.
         reason: String,
     },
-    /// The thread of a shard panicked. This is a bug in Margay; the log says where.
+    /// The thread of a shard panicked. This is a bug in Margay. The server's log output shows where the panic occurred.
     #[error("shard {shard} panicked: {message}")]
     Panicked {
         /// The shard.

@@ -1,8 +1,10 @@
 //! Defines the limits and timeouts of the runtime. The comments use these terms:
 //!
-//! * A *core* is the thread that runs one shard.
+//! * A *shard* is a part of a node with its own log and connections.
+//! * A *core* is the thread that runs one shard. So a limit per core is also a limit per shard.
 //! * A *turn* is one iteration of a core's event loop.
 //! * A *peer* is a shard of another node.
+//! * An *operator* is a client that connects for administration.
 //! * A *hello* is the first message on a connection, and identifies its sender.
 
 use std::time::Duration;
@@ -17,12 +19,14 @@ pub const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval at which a starting node checks whether a killed process has released the lock on the data directory.
 pub const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The time after which a core stops handling I/O completions in one turn. For comparison, heartbeats are due every 60
-/// ms by default.
+/// The time after which a core stops handling I/O completions in one turn. It is short enough not to hold up
+/// heartbeats, which are due every 60 ms by default.
 pub const COMPLETIONS_TIME_MAX: Duration = Duration::from_millis(10);
 
-/// The time within which a new connection must have its hello accepted. A graceful close waits the same time for the
-/// other side to close, after the last queued bytes have been sent. When the time is over, the connection is closed.
+/// How long a new connection may take until its hello is accepted. After that, the connection is closed.
+///
+/// A graceful close uses the same timeout. After sending the last queued bytes, the core waits this long for the other
+/// side to close.
 /// Tests: `a_hello_that_does_not_come_in_time_ends_the_connection`, `a_hello_that_trickles_in_is_not_waited_for`.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -31,9 +35,9 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Test: `handshakes_without_end_and_by_the_thousand_cause_no_election`.
 pub const HANDSHAKE_BYTES_MAX: usize = 24 << 10;
 
-/// The capacity of each of the two queues of the TLS handshake thread: one for new handshakes, and one for handshakes
-/// in progress. Each item (a *step*) is one batch of received handshake bytes. When a queue is full, its oldest item is
-/// dropped.
+/// The capacity, in steps, of each queue of the TLS handshake thread. A *step* is one batch of received handshake
+/// bytes. The thread has one queue for new handshakes, and one for handshakes in progress. A full queue drops its
+/// oldest step.
 /// Test: `begun_handshakes_go_first_then_the_newest_and_the_oldest_are_dropped`.
 pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
 
@@ -41,8 +45,8 @@ pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
 /// number is small because each check verifies signatures.
 pub const TRUST_CHECKS_PER_TICK: usize = 4;
 
-/// The interval at which the certificate files are checked for changes. Changed files are loaded at the second check
-/// that sees them.
+/// The interval at which the certificate files are checked for changes. A changed file is loaded once two successive
+/// checks have found it in the same state.
 pub const CERTIFICATES_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The interval, in ticks, at which the node's TLS state is reported to its first shard.
@@ -51,11 +55,11 @@ pub const SECURITY_REPORT_TICKS: u64 = 25;
 /// The interval at which a proxy such as `margay etcd` repeats its warning about an expiring certificate.
 pub const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_hours(1);
 
-/// The number of hosts that are listed individually as connecting without TLS. Further hosts are counted together.
+/// The maximum number of hosts in the node's report of who connects without TLS. Further hosts are counted together.
 /// Test: `hosts_beyond_the_limit_are_counted_together_and_closed_ones_are_remembered`.
 pub const PLAINTEXT_HOSTS_MAX: usize = 256;
-/// How long a client's host stays in the list of hosts that connect without TLS, after its last such connection has
-/// closed.
+/// How long a client's host stays in the report of who connects without TLS. The time starts when the host's last
+/// plaintext connection closes.
 pub const PLAINTEXT_HOST_RETENTION: Duration = Duration::from_mins(15);
 
 /// How long a client that has shut down its sending direction may take to read the queued responses.
@@ -66,9 +70,9 @@ pub const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Test: `a_full_server_refuses_clients_with_the_code`.
 pub const CLIENTS_MAX: usize = 8_192;
 
-/// The number of connections that a shard accepts beyond [`CLIENTS_MAX`], so that peers can connect even when clients
-/// have reached their limit. If these slots are taken too, a new connection evicts the oldest one that has sent no
-/// hello or is already closing.
+/// The number of connection slots that a shard has beyond [`CLIENTS_MAX`], so that peers can connect even when clients
+/// have reached their limit. If these slots are taken too, a new connection evicts an old one. The victim is the oldest
+/// among the connections that are closing or have sent no hello.
 /// Test: `a_newcomer_takes_the_place_of_whoever_has_been_silent_longest`.
 pub const PEERS_RESERVED: usize = 256;
 
@@ -77,8 +81,8 @@ pub const PEERS_RESERVED: usize = 256;
 /// Test: `an_operator_finds_a_place_where_clients_find_none`.
 pub const OPERATORS_RESERVED: usize = 16;
 
-/// The number of descriptors per shard for connections that were evicted in favour of new connections, but whose
-/// operations the kernel has not completed yet.
+/// The number of descriptors that each shard reserves for evicted connections (see [`PEERS_RESERVED`]). An evicted
+/// connection keeps its descriptor until the kernel has completed its operations.
 pub const EVICTED_CONNECTIONS_MAX: usize = 32;
 
 /// The number of descriptors that are reserved for the process as a whole: for the standard streams, the directory
@@ -90,13 +94,13 @@ pub const PROCESS_DESCRIPTORS: usize = 32;
 /// connections that were just accepted.
 pub const SHARD_DESCRIPTORS: usize = 64;
 
-/// The minimum number of descriptors that are reserved for the segment files of each shard's log, even if it has fewer
-/// segments.
+/// The minimum number of descriptors that each shard reserves for the segment files of its log. It applies even if the
+/// log has fewer segments.
 pub const SEGMENTS_RESERVED: usize = 128;
 
-/// The limit on the unsent bytes (the backlog) of one client. A large response that would exceed it is replaced by a
-/// refusal that makes the client retry later. The limit is lower while the backlogs of all clients together are large.
-/// A client with an empty backlog can always get a response.
+/// The limit on one client's *backlog*, which is the bytes that wait to be sent to it. If a large response would exceed
+/// the limit, the client is told to retry later instead. The effective limit shrinks when the total backlog of all
+/// clients is large. A client with an empty backlog can always get a response.
 ///
 /// If a client reads nothing at all, the kernel closes its connection after
 /// [`margay_wire::vanishing::UNACKNOWLEDGED_MAX`].
@@ -120,9 +124,8 @@ pub const FRAME_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The maximum time that a client may take to send one frame. It is enough for the largest frame at 4 KiB per second.
 pub const FRAME_TIME_MAX: Duration = Duration::from_mins(5);
 
-/// The size up to which log records are copied into a connection's send buffer. Larger records are sent from the log's
-/// own buffer. For small records, a copy is cheaper than sending three buffers: the bytes before the records, the
-/// records, and the bytes after them.
+/// The size up to which log records are copied into a connection's send buffer. Larger records are sent directly from
+/// the log's own buffer. That splits the send into several parts, which for small records costs more than a copy.
 pub const COPIED_RECORDS_BYTES_MAX: usize = 4 << 10;
 
 /// The maximum capacity of a send buffer that is kept for reuse by the connection's next send.
@@ -131,13 +134,14 @@ pub const KEPT_SEND_BUFFER_BYTES_MAX: usize = 256 << 10;
 /// The maximum total capacity of the send buffers that a shard keeps for reuse.
 pub const KEPT_SEND_BUFFERS_BYTES_MAX: usize = 64 << 20;
 
-/// The capacity of a core's mailbox, the queue for messages from other threads. If it is full, messages from other
-/// shards wait at their sender, where `FORWARDED_BYTES_MAX` and `FORWARDED_ANSWER_BYTES_MAX` limit them.
+/// The capacity of a core's mailbox, the queue for messages from other threads. While a mailbox is full, other shards
+/// keep their messages for it. The engine's `FORWARDED_BYTES_MAX` and `FORWARDED_ANSWER_BYTES_MAX` limit how much they
+/// keep.
 /// Test: `a_full_mailbox_gives_the_letter_back`.
 pub const MAILBOX_MESSAGES_MAX: usize = 4_096;
 
-/// The maximum number of accept operations that a core has in flight, and so of connections that it accepts in one
-/// turn. Each operation may open a descriptor before the core has checked its connection limit.
+/// The maximum number of accept operations that a core has in flight. It is also the maximum number of connections
+/// accepted in one turn. Each operation may open a descriptor before the core has checked its connection limit.
 pub const PENDING_ACCEPTS_MAX: usize = 32;
 
 /// The maximum number of mailbox messages that a core handles in one turn. The limit leaves time for heartbeats, sends
@@ -145,13 +149,15 @@ pub const PENDING_ACCEPTS_MAX: usize = 32;
 /// Test: `letters_without_end_leave_time_for_clients`.
 pub const MESSAGES_PER_TURN_MAX: usize = 1_024;
 
-/// The time after which a core stops handling mailbox messages in one turn. It counts from the end of the first
-/// message.
+/// The time after which a core stops handling mailbox messages in one turn. The time starts when the turn's first
+/// message has been handled.
 pub const MESSAGES_TIME_MAX: Duration = Duration::from_millis(1);
 
-/// The maximum number of accepted sockets that wait at a core to be handed to other cores. A socket waits while its
-/// target core has a full mailbox, or too many sockets. Further sockets are closed, and their clients reconnect.
-/// Waiting sockets count as connections, so this limit is low enough to leave capacity for peers.
+/// The maximum number of accepted sockets that wait at a core to be handed to other cores. A socket waits if its target
+/// core has a full mailbox or too many sockets. Further sockets are closed, and their clients reconnect.
+///
+/// A waiting socket occupies a connection slot. The limit is half of [`PEERS_RESERVED`], so that slots remain for
+/// peers.
 /// Test: `a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for`.
 pub const HANDED_SOCKETS_MAX: usize = PEERS_RESERVED / 2;
 
@@ -160,28 +166,27 @@ pub const HANDED_SOCKETS_MAX: usize = PEERS_RESERVED / 2;
 /// Test: `so_many_sockets_wait_for_a_shard_that_recovers_and_no_more`.
 pub const EARLY_SOCKETS_MAX: usize = 256;
 
-/// The delay before a node's first attempt to connect to a peer whose node id is smaller. Normally the node with the
-/// smaller id connects, so that node gets a head start.
+/// How long a node waits before its first attempt to connect to a node with a smaller id. Of two nodes, the one with
+/// the smaller id should normally connect, and this delay gives it a head start.
 pub const FIRST_DIAL_DELAY: Duration = Duration::from_millis(40);
 
-/// The maximum time that a starting core waits for the result of probing its node's own address, before it connects to
-/// peers. The probe detects whether another process is already running as this node.
+/// How long a starting core delays connecting to peers while it waits for its first *probe*. That probe is a test
+/// connection to the node's own address, and detects whether another process is already running as this node.
 pub const FIRST_PROBE_WAIT: Duration = Duration::from_millis(200);
 
 /// The pause between two probes (test connections) of an address, in addition to the reconnection backoff. For example,
-/// a node probes its own address. It also probes nodes that were excluded when an operator forced the cluster to
-/// continue without a quorum.
+/// a node probes its own address, and the nodes that a forced recovery from a lost quorum has excluded.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The interval at which a core asks its shard for the addresses to probe, and for the number of times that the node
-/// has changed its address.
+/// The interval at which a core refreshes its copy of the shard's `NodeLocations`. They contain the addresses to probe,
+/// and the number of times that the node has changed its address.
 pub const LOCATIONS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The initial backoff before reconnecting to a peer. Jitter shortens each wait by up to half.
 pub const REDIAL_MIN: Duration = Duration::from_millis(20);
 
-/// The maximum number of bytes, received after the hello, that are handed to another core together with a socket. If
-/// more have arrived, the connection is closed.
+/// The maximum number of already received bytes that may accompany a socket when it is handed to another core. These
+/// are the bytes that followed the hello. If more have arrived, the connection is closed.
 /// Test: `so_many_bytes_behind_a_hello_go_along_and_more_end_the_connection`.
 pub const HANDOVER_BYTES_MAX: usize = 64 << 10;
 
@@ -190,21 +195,21 @@ pub const LOGGED_REASONS_MAX: usize = 8;
 
 /// The longest backoff before reconnecting to a peer.
 ///
-/// Normally the node with the smaller id reconnects. The node with the greater id retries only the peer node's first
-/// shard, and waits this long in addition to its backoff.
+/// It also serves as an extra delay. Of two nodes, the one with the smaller id normally reconnects. The other node
+/// waits this long on top of its backoff, and tries to reach only the remote node's first shard.
 pub const REDIAL_MAX: Duration = Duration::from_secs(1);
 
-/// How long a node without a cluster accepts connections before it may found a new cluster: five seconds. The time is
-/// counted in ticks, so that a pause of the process does not count.
+/// How long a node that belongs to no cluster must listen before it may create a new cluster: five seconds. The time is
+/// counted in ticks, so that it does not advance while the process is suspended.
 ///
-/// The wait lets a member of an existing cluster contact the node first, if the member knows the node's address. The
-/// member's pending connection attempt ends within [`HANDSHAKE_TIMEOUT`], and its next attempt begins within twice
+/// An existing cluster may already know this node's address. The wait gives a member of that cluster enough time to
+/// connect: its current attempt ends within [`HANDSHAKE_TIMEOUT`], and its next attempt begins within twice
 /// [`REDIAL_MAX`].
 /// Test: `a_wiped_founder_never_founds_beside_the_nodes_that_joined_it`.
 pub(crate) const FOUNDING_LISTEN_TICKS: u64 = 500;
 
-/// How long a peer must keep refusing this node before the refusal is logged. This applies to the kinds of refusal that
-/// a healthy peer also sends while it is starting.
+/// How long a peer must keep refusing this node's connections before that is logged. The delay applies only to those
+/// refusals that are normal while a peer is starting.
 /// Test: `a_peer_that_refuses_while_it_starts_gets_no_healthy_node_blamed`.
 pub(crate) const REFUSAL_GRACE: Duration = Duration::from_secs(2);
 
@@ -225,26 +230,27 @@ pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(15);
 // A shard's own timeouts must expire before the node considers the shard hung.
 const _: () = assert!(STOP_TIMEOUT.as_secs() + LINGER.as_secs() < END_TIMEOUT.as_secs());
 
-/// The interval of the preemption timer of glommio, the async executor. It is so long that the timer never fires. The
-/// event loop limits the run time of background tasks itself.
+/// The interval of the preemption timer of glommio, the async executor. The interval is so long that the timer never
+/// fires. The event loop itself limits the run time of background tasks.
 ///
 /// This avoids a bug in glommio 0.9.0. If the timer fires before the first task has run, glommio goes to sleep although
-/// tasks are ready, and is never woken. A single pause of the thread can trigger that. Without the timer, glommio keeps
-/// running its tasks, provided that no other thread wakes one of them. Other threads therefore reply through the
-/// mailbox.
+/// tasks are ready, and is never woken. Suspending the thread once can trigger that.
+///
+/// Without the timer, other threads must not wake glommio's tasks directly. They send a message to the core's mailbox
+/// instead.
 /// Test: `a_node_serves_and_stops_with_a_pause_at_each_system_call_of_its_executors`.
 pub(crate) const EXECUTOR_PREEMPT_TIME: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// The memory that each of the three io_uring rings of glommio (the async executor) locks. These rings carry none of
-/// Margay's I/O, so this is the minimum that glommio allows.
+/// The amount of locked memory for each of glommio's three io_uring rings. It is the minimum that glommio allows,
+/// because these rings carry none of Margay's I/O.
 pub const EXECUTOR_IO_MEMORY_BYTES: usize = 64 << 10;
 
-/// The amount of lockable memory per shard below which glommio is not used. An executor locks about 220 KiB, but the
-/// rings of all nodes that run under the same user share one limit.
+/// The locked memory (`RLIMIT_MEMLOCK`) that must be allowed per shard for glommio to be used. An executor locks only
+/// about 220 KiB. The rest is a margin, because all nodes that run under the same user share one limit.
 pub(crate) const EXECUTOR_LOCKABLE_BYTES: u64 = 1 << 20;
 
-/// The number of worker threads per shard for file operations other than durable writes, if io_uring does not run them.
-/// Further operations wait in a queue.
+/// The number of worker threads that run a shard's file operations when io_uring does not. While all workers are busy,
+/// further operations wait in a queue. Durable writes have separate threads.
 /// Test: `a_durable_write_does_not_wait_for_cold_work`.
 pub(crate) const COLD_FILE_THREADS: usize = 2;
 
@@ -259,8 +265,9 @@ pub const EXECUTOR_RING_ENTRIES: usize = 8;
 /// start fails. A node that was started at a terminal does not wait.
 pub const ADDRESS_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a node that runs as a service waits for its listening address or its data directory to become available.
-/// This applies if the node logs to systemd's journal, but the service manager expects no notifications from it.
+/// How long a node that runs as a systemd service waits for its listening address or its data directory to become
+/// available. It applies if the node logs to the journal and `NOTIFY_SOCKET` is not set. If that variable is set, the
+/// node waits without a limit.
 pub const SERVICE_WAIT_TIMEOUT: Duration = Duration::from_mins(5);
 
 const _: () = assert!(

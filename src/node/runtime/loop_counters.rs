@@ -1,4 +1,5 @@
-//! The counters of a shard's event loop. They are atomics, so other threads can read them even while the shard hangs.
+//! The counters and flags of a shard's event loop. A shard is one thread with its own log and connections. The values
+//! are atomics, so other threads can read them even while the shard hangs.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -12,11 +13,11 @@ pub struct LoopCounters {
     receives: AtomicU64,
     has_recovered: AtomicBool,
     is_asked_to_stop: AtomicBool,
-    /// The extra time that the shard has requested for its shutdown.
+    /// The extra time that the shard has requested for its shutdown, beyond the usual timeout.
     stop_delay_ns: AtomicU64,
     connections: AtomicUsize,
-    /// The number of accepted sockets that other shards have passed to this shard's mailbox (its queue of messages from
-    /// other threads), and that this shard has not taken yet.
+    /// The number of accepted sockets that other shards have handed to this shard, and that still wait in its mailbox.
+    /// The mailbox is the shard's queue of messages from other threads.
     handed_sockets: AtomicUsize,
     /// How many of the open connections belong to clients and operators.
     clients: AtomicUsize,
@@ -27,8 +28,8 @@ pub struct LoopCounters {
 }
 
 impl LoopCounters {
-    /// Returns the number of iterations of the event loop so far. A timer causes an iteration every 10 ms, so if the
-    /// number stops growing while the node runs, the shard hangs.
+    /// Returns the number of iterations of the event loop so far. A timer causes an iteration every 10 ms. If the
+    /// number stops growing while the node runs, the shard is hung.
     #[must_use]
     pub fn turns(&self) -> u64 {
         self.turns.load(Ordering::Relaxed)
@@ -80,16 +81,19 @@ impl LoopCounters {
         self.broken_frames.store(count, Ordering::Relaxed);
     }
 
-    /// Counts a socket that is about to be put into the shard's mailbox. Returns the previous count.
+    /// Increments `handed_sockets`, and returns the previous count. Called before a socket is put into the shard's
+    /// mailbox.
     pub(crate) fn add_handed_socket(&self) -> usize {
         self.handed_sockets.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Reverses `add_handed_socket`, after the socket was taken from the mailbox or could not be put into it.
+    /// Decrements `handed_sockets`. Called when a socket was taken from the mailbox, or could not be put into it.
     pub(crate) fn remove_handed_socket(&self) {
         self.handed_sockets.fetch_sub(1, Ordering::Relaxed);
     }
 
+    /// Counts one iteration of the event loop. A plain load and store are enough, because only one thread writes the
+    /// counter.
     pub(crate) fn count_turn(&self) {
         self.turns.store(self.turns() + 1, Ordering::Relaxed);
     }

@@ -1,6 +1,7 @@
-//! A bounded queue through which other threads send messages to a core (the thread of a shard).
+//! A bounded queue through which other threads send messages to a *core*, which is a thread that runs an event loop.
 //!
-//! The core sleeps in its I/O driver, so a sender wakes it through an eventfd that the driver watches:
+//! An idle core sleeps in io_uring or epoll (its I/O driver). A sender wakes it through an eventfd that the driver
+//! watches:
 //!
 //! ```text
 //!     sender    push the message; fence; if `asleep` is set, write the eventfd
@@ -10,11 +11,12 @@
 //! No wake-up is lost: either the sender sees `asleep` and writes the eventfd, or the core sees the message and does
 //! not sleep. Sending to a core that is awake needs no system call.
 //!
-//! A stop request is a flag and not a message, so it works even if the queue is full. That matters because a core may
-//! send the request to itself, and cannot wait for space in its own queue.
+//! Two things work even if the queue is full:
 //!
-//! `force_send` also works if the queue is full, by using an overflow list. The helper threads, which all cores share,
-//! send their answers with it. Otherwise one hung core would block a helper thread, and with it all other cores.
+//! * `request_stop` sets a flag instead of queuing a message. A core may ask itself to stop, and must not wait for
+//!   space in its own queue.
+//! * `force_send` falls back to an overflow list. Helper threads that serve all cores send their answers this way. If a
+//!   helper waited for one hung core, it could no longer serve the others.
 
 use crossbeam::queue::ArrayQueue;
 use std::collections::VecDeque;
@@ -26,8 +28,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// The state that senders and the core share.
 struct Shared<T> {
     messages: ArrayQueue<T>,
-    /// Messages from `force_send` that did not fit into `messages`. The list has no limit of its own. Nearly all of
-    /// these messages answer requests of this core, which bounds their number.
+    /// Messages from `force_send` that did not fit into `messages`. The list has no size limit. Its callers must limit
+    /// their messages themselves.
     overflow: Mutex<VecDeque<T>>,
     /// Whether `overflow` has messages. It can be read without taking the lock.
     has_overflow: AtomicBool,
@@ -48,6 +50,7 @@ pub(crate) struct Mailbox<T> {
 }
 
 impl<T> Shared<T> {
+    /// Locks the overflow list.
     fn overflow(&self) -> MutexGuard<'_, VecDeque<T>> {
         let overflow = self.overflow.lock();
         overflow.expect("nobody panics while it moves a letter")
@@ -147,8 +150,8 @@ impl<T> MailboxSender<T> {
         Ok(())
     }
 
-    /// Queues a message even if the mailbox is full. Use it only for messages whose number is limited in another way,
-    /// such as the answers to the core's own requests, or one-time requests.
+    /// Queues a message even if the mailbox is full. Use it only if something else limits the number of such messages.
+    /// For example, there is only one answer for each request that the core has made.
     pub(crate) fn force_send(&self, message: T) {
         if let Err(message) = self.shared.messages.push(message) {
             let mut overflow = self.shared.overflow();

@@ -1,22 +1,17 @@
 //! Runs the shards of a node on Linux, with io_uring or with epoll and worker threads.
 //!
-//! The logic of a shard (the engine) does no I/O of its own, so that it can also run in a simulator. This module
-//! provides its threads, sockets, files and clock. A *core* is the thread that runs one shard.
+//! A *shard* is a part of a node with its own log and connections. Its logic does no I/O itself, so that it can also
+//! run in a simulator. This module provides the real threads, sockets, files and clock. The main submodules are:
 //!
-//! ```text
-//!     cores     a thread and an event loop for each shard
-//!      │
-//!      ├ sockets    connections to clients and other nodes
-//!      ├ cold       the shard's disk, and background tasks that wait for files
-//!      │   │
-//!      └───┴ kernel    the I/O driver of a core, and the memory that the kernel accesses
+//! * `cores`: one thread with an event loop for each shard. Such a thread is called a *core*.
+//! * `sockets`: the connections to clients and other nodes.
+//! * `cold`: the shard's disk, and the background tasks that wait for files.
+//! * `kernel`: the I/O driver (io_uring or epoll) on which `sockets` and `cold` build.
+//! * `security`: the node's certificates, and the thread for TLS handshakes.
+//! * `host`: checks of the host, before the server starts and while it runs.
 //!
-//!     security  the node's certificates, and the thread for TLS handshakes
-//!     host      checks the host before the server starts, and watches it while the server runs
-//! ```
-//!
-//! The runtime makes no decisions about replication. It sees a shard through the trait [`Core`]: it reports events to
-//! the shard, and performs the sends and disk operations that the shard has queued.
+//! The runtime makes no decisions about replication. It reports events to a shard, and performs the sends and disk
+//! operations that the shard has queued. The trait [`Core`] is the interface that a shard offers to its thread.
 
 mod clock;
 mod cold;

@@ -1,8 +1,8 @@
 //! Holds process-wide state: the progress of forming a cluster, and the state of the node's child processes.
 //!
-//! The child processes are `margay etcd` (an etcd proxy) and `margay gateway` (a JSON proxy). Forming the cluster and
-//! supervising the children happen outside the shards, on other threads. But it is a shard that answers when an
-//! operator or another node asks about them. So those threads write their state here, and the shard reads it.
+//! The child processes are `margay etcd` (an etcd proxy) and `margay gateway` (a JSON proxy). Separate threads form the
+//! cluster and supervise the children. However, questions about them from operators and other nodes are answered by the
+//! shards (the node's event loop threads). This module passes the state from those threads to the shards.
 //!
 //! Shards also write a few facts here, for example that a member of an existing cluster has contacted this node.
 
@@ -17,7 +17,7 @@ static SHARED: LazyLock<Mutex<Shared>> = LazyLock::new(Mutex::default);
 #[derive(Default)]
 struct Shared {
     state: ServiceState,
-    /// The latest report about each child process, by the subcommand that the child runs.
+    /// The latest report about each child process. The key is the subcommand that the child runs.
     children: BTreeMap<String, ChildReport>,
 }
 
@@ -37,7 +37,7 @@ fn shared() -> MutexGuard<'static, Shared> {
     SHARED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns a copy of the current state.
+/// Returns a copy of the current state. Its fields about child processes are filled in from their latest reports.
 #[must_use]
 pub fn current() -> ServiceState {
     let shared = shared();

@@ -1,8 +1,9 @@
-//! A slot map: a table with constant-time lookup, which holds operations, connections and waiting tasks.
+//! A slot map: a table with constant-time lookup. The runtime uses such tables for I/O operations, connections and
+//! waiting tasks.
 //!
-//! Slots are reused, so a late completion or frame could refer to a slot that holds another value by then. To detect
-//! that, a key contains the slot's *generation* as well as its index. The generation is incremented whenever a value is
-//! removed, so a stale key finds nothing.
+//! Slots are reused, so a late I/O completion or message could refer to a slot that holds another value by then. To
+//! detect that, a key contains the slot's *generation* as well as its index. The generation is incremented whenever a
+//! value is removed, so a stale key finds nothing.
 
 use std::fmt;
 
@@ -111,7 +112,8 @@ impl<T> Slots<T> {
             return None;
         }
         let value = slot.value.take()?;
-        // Generation 0 is skipped, because the io_uring driver reserves the key number 0 for its wake-ups.
+        // Skip generation 0, so that no key has the `number()` 0. The io_uring driver reserves that value of
+        // `user_data` for its wake-ups.
         slot.generation = slot.generation.wrapping_add(1).max(1);
         self.free.push(key.index);
         Some(value)

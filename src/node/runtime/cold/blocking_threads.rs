@@ -1,11 +1,15 @@
-//! Runs blocking calls on helper threads, so that they do not block the event loops of the shards (the per-core
+//! Runs blocking calls on helper threads, so that the calls do not block the event loops of the shards (the per-core
 //! threads).
 //!
-//! A shard sends a `Job`, and later receives a `JobAnswer` in its mailbox. One thread, `helper`, lists directories and
-//! reads the free disk space. It also starts a new thread for each long computation.
+//! A shard sends a `Job`, and later receives a `JobAnswer` in its mailbox. The threads have these names:
 //!
-//! A DNS lookup may take half a minute to time out. Each host name is therefore resolved on its own thread, so that a
-//! slow lookup delays neither the log's file operations nor the lookups of other peers.
+//! * `helper` lists directories, reads the free disk space, and starts the `aside` threads.
+//! * Each `aside` thread runs one long computation.
+//! * `names` passes DNS lookups on to the resolver threads.
+//! * Each `name` thread is the resolver thread for one `host:port`.
+//!
+//! A DNS lookup may take half a minute to time out. With a separate thread for each `host:port`, a slow lookup delays
+//! neither file operations nor the lookups of other peers.
 
 use crate::runtime::clock::BootClock;
 use crate::runtime::kernel::priority;
@@ -26,9 +30,9 @@ use std::thread::JoinHandle;
 /// Test: `so_many_jobs_wait_and_one_more_fails_until_there_is_room`.
 const JOBS_MAX: usize = 1024;
 
-/// The maximum number of host names that have a resolver thread. It exceeds the number of nodes in a cluster. When a
-/// further name is requested, all existing resolver threads finish their queued jobs and exit, and new ones are started
-/// on demand.
+/// The maximum number of resolver threads that accept jobs. It is meant to exceed the number of nodes in a cluster. If
+/// one more thread is needed, all existing resolver threads finish their queued jobs and exit. New threads are then
+/// started on demand.
 const RESOLVER_THREADS_MAX: usize = 256;
 
 /// A call that may block.
@@ -67,7 +71,8 @@ pub(crate) enum JobAnswer {
     Spawned(io::Result<()>),
 }
 
-/// A job in the queue of a helper thread. The answer is sent to `answer_to`, together with `key`.
+/// A job in the queue of a helper thread. The answer is sent to `answer_to`, together with `key`, by which the shard
+/// matches the answer to the job.
 struct JobRequest<T> {
     job: Job,
     requested_ns: u64,
@@ -163,6 +168,7 @@ fn spawn_blocking(work: BlockingJob) -> io::Result<()> {
 /// The sender for a helper thread's job queue, and the thread's join handle.
 type JobThread<T> = (SyncSender<JobRequest<T>>, JoinHandle<()>);
 
+/// Starts a thread with a new job queue. The thread calls `run` with the receiving end of the queue.
 fn thread<T>(name: &str, run: fn(&Receiver<JobRequest<T>>)) -> io::Result<JobThread<T>>
 where
     T: From<(Key, JobAnswer)> + Send + 'static,
@@ -204,6 +210,7 @@ fn dispatch_lookups<T: From<(Key, JobAnswer)> + Send + 'static>(
     }
 }
 
+/// Runs the queued jobs in order and sends their answers, until the queue is closed.
 fn run<T: From<(Key, JobAnswer)>>(requests: &Receiver<JobRequest<T>>) {
     let mut names = LookupCache::default();
     while let Ok(request) = requests.recv() {
@@ -212,7 +219,7 @@ fn run<T: From<(Key, JobAnswer)>>(requests: &Receiver<JobRequest<T>>) {
     }
 }
 
-/// Recent lookup results, which also answer the requests that were queued while the lookup ran.
+/// Recent lookup results. One result also answers the requests that were queued while its lookup ran.
 ///
 /// When a peer goes down, all shards of the node resolve its name at the same time. If the DNS server is unreachable,
 /// each lookup runs into a timeout. Without this cache, the last of eight shards would wait for eight timeouts in a
@@ -233,6 +240,7 @@ impl LookupCache {
         self.resolve_with(resolve, address, requested_ns)
     }
 
+    /// Implements `resolve`. Tests pass their own `look_up` function.
     fn resolve_with(
         &mut self,
         look_up: impl FnOnce(&str) -> io::Result<SocketAddr>,
@@ -258,8 +266,8 @@ impl LookupCache {
     }
 }
 
-/// Resolves `host:port`, and prefers the first IPv4 address. A server may listen only on `0.0.0.0`, while `localhost`
-/// resolves to `::1` first on many hosts.
+/// Resolves `host:port`. Returns the first IPv4 address, or else the first address of any kind. IPv4 is preferred
+/// because `localhost` resolves to `::1` first on many hosts, but a server may listen only on `0.0.0.0`.
 fn resolve(address: &str) -> io::Result<SocketAddr> {
     #[cfg(test)]
     if address == tests::SILENT {
@@ -297,7 +305,8 @@ fn list(path: &Path) -> io::Result<Vec<String>> {
 
 fn free_bytes(path: &Path) -> io::Result<u64> {
     let found = statvfs(path)?;
-    // A file system without a size, such as ramfs, reports zero blocks. It is limited only by memory.
+    // A file system without a size, such as ramfs, reports zero blocks. Only memory limits it, so report the host's
+    // total RAM.
     if found.f_blocks == 0 {
         let host = rustix::system::sysinfo();
         return Ok(host.totalram.saturating_mul(host.mem_unit.into()));
@@ -321,7 +330,7 @@ mod tests {
         assert!(free_bytes(directory.path()).unwrap() > 0);
     }
 
-    /// Nobody does the errands for names, as if a name service did not answer.
+    /// No thread reads the queue of lookups, which simulates a DNS server that does not answer.
     #[test]
     fn a_name_that_takes_its_time_holds_up_no_file() {
         let (files, thread) = thread("helper", run).unwrap();
@@ -344,7 +353,7 @@ mod tests {
         thread.join().unwrap();
     }
 
-    /// Answers for a core that hangs must not hold up those for others.
+    /// The full mailbox of a hung shard must not delay the answers to other shards.
     #[test]
     fn a_mailbox_that_nobody_empties_holds_up_no_other_core() {
         let (helper, thread) = BlockingThreads::<Arrived>::start().unwrap();
@@ -384,7 +393,7 @@ mod tests {
         assert!(send().is_ok(), "there is room again");
     }
 
-    /// A name service that says nothing for a while about this one.
+    /// An address whose lookup takes three seconds in tests.
     pub(crate) const SILENT: &str = "silent:1";
 
     #[test]
@@ -425,7 +434,7 @@ mod tests {
         assert_eq!(ask(u64::MAX), 2, "who asks later wants to know anew");
     }
 
-    /// A letter of these tests.
+    /// The type of mailbox messages in these tests.
     struct Arrived(JobAnswer);
 
     impl From<(Key, JobAnswer)> for Arrived {

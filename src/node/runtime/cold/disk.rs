@@ -4,9 +4,9 @@
 //! Operations take one of three paths:
 //!
 //! * A durable log write is queued here, and the shard's event loop submits it to the ring directly.
-//! * Other file operations are *cold*: they are futures that run in background tasks, and reach the ring through
+//! * Listing a directory, reading the free space and starting a thread are jobs for a helper thread.
+//! * The other operations are *cold*: they are futures that run in background tasks, and reach the ring through
 //!   `ColdIo`.
-//! * Listing a directory and reading the free space are blocking calls, which run on a helper thread.
 
 use super::blocking_threads::{Job, JobAnswer};
 use super::io::{ColdIo, OperationResult};
@@ -42,13 +42,13 @@ pub(crate) type QueuedWrite = (WriteToken, Operation);
 pub struct RingDisk {
     io: Rc<ColdIo>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
-    /// Spaces out the background I/O of the node's shards, so that their rates do not add up. `None` if the node has
+    /// The schedule on which the node's shards take turns at background I/O (see `book_pause`). `None` if the node has
     /// only one shard.
     background_budgets: Option<Arc<BackgroundIoBudgets>>,
     /// The configured IOPS and bandwidth limits of the disk, if any.
     budget: Option<Arc<DiskBudget>>,
-    /// Whether the log has started a durable write. Until then, `budget` is not applied to reads and writes, so
-    /// recovery runs at full speed. There are no client commands yet that it could delay.
+    /// Whether the log has queued its first durable write. Before that, reads and writes ignore `budget`, so that
+    /// recovery runs at full speed. At that stage there are no client commands that recovery could delay.
     has_written: Rc<Cell<bool>>,
     access: FileAccess,
 }
@@ -76,10 +76,11 @@ impl RingDisk {
         self.writes.borrow_mut().pop_front()
     }
 
-    /// Waits until the disk's limits allow a read or write of `bytes` that is not a log write.
+    /// Waits until `budget` allows a cold read or write of `bytes`.
     async fn wait_for_budget(&self, bytes: usize) {
         if let Some(budget) = self.budget.as_ref().filter(|_| self.has_written.get()) {
-            // A pause is cancelled when the shard stops. Ignore that error: the following read or write reports it too.
+            // The pause fails with `ECANCELED` when the shard stops. That error can be ignored, because the read or
+            // write that follows fails in the same way.
             let pause = async |it: Duration| drop(self.pause(it).await);
             budget
                 .admit(bytes as u64, || BootClock.now_ns(), pause)
@@ -250,10 +251,13 @@ impl Disk for RingDisk {
         memory::usage()
     }
 
+    /// Lets other threads reuse the free space in this thread's heap pages.
     fn share_free_pages(&self) {
         allocator::abandon_thread_pages();
     }
 
+    /// Changes this shard's share of the memory that the process tries to keep free, from `before_bytes` to `bytes`.
+    /// Returns the sum of the shares of all shards.
     fn reserve_memory(&self, before_bytes: u64, bytes: u64) -> u64 {
         memory::change_reserve(before_bytes, bytes)
     }
@@ -278,8 +282,12 @@ impl Disk for RingDisk {
         self.budget.clone()
     }
 
+    /// Reserves a time slot of length `pause` on a schedule that the node's shards share. Returns the time until the
+    /// slot begins. Background tasks pause between their I/O operations, and the slots do not overlap, so the schedule
+    /// limits the combined rate of the shards.
     fn book_pause(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
-        // Removing a file transfers no bytes, so it does not count against the disk's limits.
+        // If the disk has both an IOPS limit and a bandwidth limit, use the schedule of `budget`. File removals are an
+        // exception, because they transfer no bytes.
         if let Some(budget) = self
             .budget
             .as_ref()

@@ -1,22 +1,21 @@
 //! Connects *cold tasks* to the event loop of their core (the thread of a shard).
 //!
 //! A cold task is an ordinary future that does background work, such as reading a file. It submits its I/O to the same
-//! *ring* (the core's I/O driver) as the shard, but must not delay the shard's commands.
+//! *ring* (the core's I/O driver) as the shard, but must not delay the shard's commands. An *operation* of the ring
+//! goes through these steps:
 //!
-//! ```text
-//!     future ── ColdIo::run(operation) ──> requests ──> ring ──> kernel
-//!       ^                                                          │
-//!       └── polled <── loop wakes one at a time <── ready <── ColdIo::complete
-//! ```
+//! 1. The task calls `ColdIo::run`, which queues the operation.
+//! 2. The event loop takes the operation from the queue, and starts it in the ring.
+//! 3. When the operation completes, the loop calls `ColdIo::complete`. This stores the result and queues the task's
+//!    waker, but does not wake the task.
+//! 4. The loop first finishes its *turn*, in which the shard handles its events. Then it wakes the tasks one at a time.
 //!
-//! A completion therefore only queues the task's waker. The loop wakes tasks between two *turns* (the iterations in
-//! which the shard handles its events), so the shard's own work goes first. Jobs, which are blocking calls that run on
-//! a helper thread, complete in the same way.
+//! A *job* is a blocking call. It goes through the same steps, but runs on a helper thread and not in the ring.
 //!
 //! Invariants:
 //! * The ring owns an operation and its memory until the operation completes. If the future is dropped earlier, the
 //!   operation is cancelled, and its slot in `ColdIo::waiting` stays allocated until the completion arrives.
-//! * After `stop`, no operation or job starts. Each new one fails immediately with `ECANCELED`.
+//! * After `stop`, each new operation or job fails immediately with `ECANCELED`.
 
 use super::blocking_threads::{Job, JobAnswer};
 use crate::runtime::kernel::operation::Operation;
@@ -40,7 +39,7 @@ pub(crate) struct OperationResult {
     pub(crate) result: io::Result<u32>,
     /// The descriptor or file size that the operation produced, if any.
     pub(crate) output: OperationOutput,
-    /// The completed operation, which returns its buffer to the caller.
+    /// The completed operation. The caller gets its buffer back from it.
     pub(crate) operation: Operation,
 }
 
@@ -54,7 +53,7 @@ enum WaitState {
     Finished(OperationResult),
     /// The job was answered, and the future has not taken the answer yet.
     Answered(JobAnswer),
-    /// The core is stopping, and does not wait for the job's answer.
+    /// The job was cancelled by `stop`. Its answer will be discarded.
     Stopped,
     /// The future was dropped before its operation or job completed.
     Orphan,
@@ -159,7 +158,7 @@ impl ColdIo {
     }
 
     /// Drops the tasks that were spawned but never started, for example because the event loop failed to start. The
-    /// tasks and this `ColdIo` form an `Rc` cycle, so without this call the tasks and their resources would leak.
+    /// queued tasks and this `ColdIo` form an `Rc` cycle, and would leak without this call.
     pub(crate) fn abandon_spawned(&self) {
         drop(self.spawned.take());
     }
@@ -227,8 +226,8 @@ impl ColdIo {
         self.woken.swap(false, Ordering::Relaxed)
     }
 
-    /// Returns the total number of polls of all tasks. If the count is unchanged after the loop has yielded, no task
-    /// ran.
+    /// Returns how many times the tasks have been polled in total. The event loop compares two readings to find out
+    /// whether any task ran in between.
     pub(crate) fn polls(&self) -> u64 {
         self.polls.get()
     }
@@ -253,7 +252,7 @@ impl ColdIo {
                         operation,
                     }),
                 ),
-                // A stopping core cancels all operations that could wait forever, so this request is not needed.
+                // This request is not needed. A stopping core cancels all operations that could wait forever anyway.
                 Request::Cancel(_) => {}
             }
         }
@@ -405,8 +404,8 @@ impl Future for CountedTask {
     }
 }
 
-/// A waker that also sets `ColdIo::woken`. A shard may wake a task directly, and the event loop has no other way to
-/// notice that, because the executor does not reveal whether a task is ready.
+/// A waker that also sets `ColdIo::woken`. The shard may wake a task directly, without any I/O result. The executor
+/// does not reveal whether a task is ready, so the event loop needs this flag to notice the wake-up.
 struct NotifyingWaker {
     waker: Waker,
     woken: Arc<AtomicBool>,

@@ -1,10 +1,11 @@
-//! Accepts connections on the node's listening socket, which all cores (the threads of the shards) share.
+//! Accepts connections on the node's listening socket, which all cores share. A *core* is the thread that runs one
+//! shard. In the code, the value `core` is that shard.
 //!
-//! The kernel wakes only one waiter for each new connection. If all cores waited, it could choose a core that hangs. So
-//! only the first core keeps accept operations pending.
+//! The kernel wakes only one waiter for each new connection. If all cores waited, the kernel could choose a core that
+//! hangs. So only the first core keeps accept operations pending.
 //!
-//! The other cores help if the first core falls behind or hangs. They poll the socket at each 10 ms tick. If
-//! connections are queued at two ticks in a row, they accept the queued connections.
+//! The other cores help if the first core falls behind or hangs. They poll the socket at each 10 ms tick. If they find
+//! connections queued at two ticks in a row, they accept the queued connections.
 
 use super::core_loop::{CoreLoop, LoopParts, Stage};
 use crate::runtime::core_trait::Core;
@@ -27,8 +28,8 @@ impl<C: Core + 'static> CoreLoop<C> {
 
     /// Polls the listening socket. Returns whether a connection was queued both at this call and at the previous call.
     fn poll_accept_backlog(&mut self) -> bool {
-        // Do not help before the first shard has recovered. Until then, the other shards know neither the cluster's
-        // nodes nor the roles that were granted to clients.
+        // Report no backlog until the first shard has recovered its log. Before that, the other shards cannot admit a
+        // connection: they know neither the cluster's nodes nor the access rights of clients.
         let is_waiting = listener::has_pending_connection(&self.parts.listener)
             && self
                 .parts
@@ -38,13 +39,14 @@ impl<C: Core + 'static> CoreLoop<C> {
         std::mem::replace(&mut self.saw_accept_backlog, is_waiting) && is_waiting
     }
 
+    /// Starts one accept operation.
     fn arm_accept(&mut self) {
         let (ring, listener) = (&mut self.parts.ring, Rc::clone(&self.parts.listener));
         let accept = ring.start(Purpose::Accept, Operation::Accept { listener });
         self.pending_accepts += 1;
         if self.parts.shard != ShardId::FIRST {
-            // The kernel tries the accept once before it processes the cancellation. So the operation takes a queued
-            // connection, but does not wait for a new one.
+            // A helping core must take a queued connection, but must not wait for a new one. Cancelling at once
+            // achieves this, because the kernel tries the accept once before it processes the cancellation.
             ring.cancel(accept);
         }
     }

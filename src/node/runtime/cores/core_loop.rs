@@ -1,15 +1,16 @@
-//! The event loop of a *core*, which is the thread that runs one shard.
+//! The event loop of a *core*, which is the thread that runs one shard. In the code, the shard is the value `core`,
+//! because it implements the trait `Core`.
 //!
 //! The loop shares its thread with *cold tasks*: futures that do background work, such as reading files. To keep these
-//! tasks from delaying commands, the loop decides when they run. It blocks only in the *ring*, the core's I/O driver
-//! (io_uring or epoll). Each iteration has three steps:
+//! tasks from delaying commands, the loop decides when they run. The loop blocks only in the *ring*, the core's I/O
+//! driver (io_uring or epoll). Each iteration has three steps:
 //!
 //! 1. **Turn.** Pass the I/O completions and the messages from other threads to the shard, and call its `end_turn`.
 //!    Then start the resulting sends, log writes and other operations in the ring.
 //! 2. **Cold slice.** Wake cold tasks one at a time and yield to them, until none is ready or 200 µs have passed. Then
 //!    start the operations that they have requested.
-//! 3. **Enter the ring.** If work is left, only collect the available completions. Otherwise busy-poll for the
-//!    configured time, and then block.
+//! 3. **Enter the ring**, which submits the started operations to the kernel and collects completions. If work is left,
+//!    do not wait. Otherwise busy-poll for the configured time, and then block.
 //!
 //! Invariants:
 //! * The I/O of a turn is submitted to the kernel before cold tasks run.
@@ -52,8 +53,8 @@ pub(crate) enum Stage {
     Starting,
     /// The shard runs and accepts connections.
     Running,
-    /// The shard has stopped, or has failed to stop in time. The connections send their remaining bytes, at the latest
-    /// until `until_ns`.
+    /// The shard has stopped, or has failed to stop in time. The connections may send their remaining bytes until
+    /// `until_ns`.
     Leaving { until_ns: u64 },
     /// The loop waits for the kernel to complete all operations.
     Draining,
@@ -94,11 +95,12 @@ pub(crate) struct CoreLoop<C> {
     /// The shard. `None` until its creation has succeeded.
     pub(crate) core: Option<C>,
     pub(crate) stage: Stage,
+    /// The error that prevented the creation of the shard.
     pub(crate) failure: Option<RuntimeError>,
-    /// The results of durable writes that completed while the shard was being created. The contents of all `early_*`
-    /// lists are delivered when the shard is ready.
+    /// The results of durable writes that completed while the shard was being created. Like the other `early_*` lists,
+    /// this list is delivered when the shard is ready.
     pub(crate) early_writes: Vec<(WriteToken, io::Result<usize>)>,
-    /// Closures that other threads sent to run on the shard, and that arrived before the shard was ready.
+    /// Closures from other threads that arrived before the shard was ready. They are to be run on the shard.
     pub(crate) early_visits: Vec<ShardVisitor<C>>,
     /// Sockets that other cores handed over before the shard was ready.
     pub(crate) early_sockets: Vec<HandedSocket>,
@@ -113,7 +115,8 @@ pub(crate) struct CoreLoop<C> {
     pub(crate) saw_accept_backlog: bool,
     /// How long the loop busy-polls after `last_work_ns` before it blocks.
     poll_ns: u64,
-    /// The start of the last turn that handled a message, or a completion other than the periodic tick.
+    /// The start time of the last turn that did work, by handling a message or a completion. The periodic tick does not
+    /// count as work.
     pub(super) last_work_ns: u64,
 }
 
@@ -138,7 +141,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Runs the loop until the core has stopped. Returns the shard, so that the caller can ask it whether it has
+    /// Runs the loop until the core has stopped. Returns the shard, so that the caller can check whether the shard has
     /// failed. Returns `None` if the core was stopped before the shard had been created.
     pub(crate) async fn run<Y: AsyncFn()>(
         mut self,
@@ -149,7 +152,8 @@ impl<C: Core + 'static> CoreLoop<C> {
                 what: "watch the mailbox",
                 source,
             })?;
-        // Start with `true`, so that the first cold slice runs the tasks that were spawned before the loop began.
+        // Whether cold tasks may still be ready to run. It starts as `true`, so that the first cold slice runs the
+        // tasks that were spawned before the loop began.
         let mut again = true;
         loop {
             self.turn();
@@ -159,8 +163,8 @@ impl<C: Core + 'static> CoreLoop<C> {
                 (again, ran) = self.run_cold_slice(&tasks).await;
                 self.submit_pending_io();
             }
-            // Ignore the shard's remaining work while draining. Entries that it has not applied are applied after a
-            // restart.
+            // While the core drains, ignore the shard's remaining work. Log entries that the shard has not applied yet
+            // are applied after a restart.
             let core = self.core.as_ref().filter(|_| self.should_rearm());
             let has_more =
                 self.parts.network.has_starved_receives() || core.is_some_and(Core::has_more);
@@ -198,6 +202,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         Ok(false)
     }
 
+    /// Submits the started operations to the kernel, and collects completions.
     fn enter(&mut self, wait: Wait) -> Result<(), RuntimeError> {
         self.parts
             .ring
@@ -208,7 +213,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             })
     }
 
-    /// Starts watching the mailbox's eventfd, and starts the timer for the first tick.
+    /// Starts watching the mailbox's eventfd, through which other threads wake this core. Also starts the timer for the
+    /// first tick.
     fn arm_wake_and_tick(&mut self) -> io::Result<()> {
         let wake_fd = Rc::new(self.parts.mailbox.wake_fd()?);
         self.parts
@@ -218,8 +224,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         Ok(())
     }
 
-    /// Starts the timer for the next tick. It is due one `TICK` after the previous tick was due, or immediately if that
-    /// time has already passed.
+    /// Starts the timer for the next tick. The tick is due one `TICK` after the previous tick was due, or immediately
+    /// if that time has already passed.
     ///
     /// The timer is set with a duration and not a deadline. A deadline would refer to the host's clock, which differs
     /// from this process's clock inside a Linux time namespace.
@@ -275,8 +281,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Starts the queued log writes and the operations of cold tasks in the ring, and sends queued blocking jobs to the
-    /// helper threads.
+    /// Passes on the queued I/O. Log writes and the operations of cold tasks go to the ring, and blocking jobs go to
+    /// the helper threads.
     pub(crate) fn submit_pending_io(&mut self) {
         let LoopParts {
             ring,
@@ -303,8 +309,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Runs cold tasks until none is ready, or until `COLD_SLICE_TIME` has passed. Returns two flags: whether the time
-    /// ran out, so that more tasks may be ready, and whether any task ran.
+    /// Runs cold tasks until none is ready, or until `COLD_SLICE_TIME` has passed. Returns `(timed_out, any_task_ran)`.
+    /// After a timeout, more tasks may be ready.
     async fn run_cold_slice<Y: AsyncFn()>(&mut self, tasks: &TaskHooks<'_, Y>) -> (bool, bool) {
         let io = Rc::clone(&self.parts.io);
         let begin_ns = BootClock.now_ns();
@@ -357,8 +363,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Returns whether the tick timer and the watch on the mailbox should still be restarted when they end. That is the
-    /// case until the core begins to drain.
+    /// Returns whether the core is in a stage before `Draining`. In those stages, the tick timer and the watch on the
+    /// mailbox are restarted when they complete.
     fn should_rearm(&self) -> bool {
         !matches!(self.stage, Stage::Draining)
     }

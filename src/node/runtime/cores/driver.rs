@@ -1,8 +1,9 @@
-//! Chooses the I/O driver (io_uring or epoll), once for all shards (per-core threads) and before any log is opened.
+//! Chooses the I/O driver (io_uring or epoll), once for all shards (per-core threads) and before any log is opened. A
+//! `Ring` is the driver instance of one shard, whichever kind is chosen.
 //!
 //! Unless epoll is configured, each shard creates the io_uring that it will really use, and tests it with a receive
-//! operation. A smaller test would miss resource limits that are charged per ring, and kernels that refuse one of the
-//! required features.
+//! operation. A single, smaller test ring would not reveal that a resource limit is too low for all rings, or that the
+//! kernel refuses a required feature.
 //!
 //! If the test fails on any shard, all shards use epoll. If the setting `io.driver` requires io_uring, the start fails
 //! instead.
@@ -17,8 +18,8 @@ use crate::runtime::uring_refusal::UringRefusal;
 use crossbeam::sync::WaitGroup;
 use std::sync::{Arc, OnceLock};
 
-/// The shared state of the choice. Each shard gets a clone, and the choice is final when every clone has been consumed
-/// or dropped.
+/// The state through which the shards agree on a driver. Each shard gets a clone. The choice is final when every clone
+/// has been dropped or has entered `wait`.
 #[derive(Clone)]
 pub(super) struct DriverChoice {
     configured: Driver,
@@ -37,8 +38,8 @@ impl DriverChoice {
         }
     }
 
-    /// Creates the I/O driver of the calling shard. Blocks until all shards have tested io_uring. If epoll is chosen,
-    /// also returns the reason.
+    /// Tests io_uring, blocks until the other shards have done so too, and returns the calling shard's ring. If epoll
+    /// is chosen, also returns the reason.
     pub(super) fn ring(
         self,
         sizes: ReceiveBufferSizes,

@@ -1,5 +1,5 @@
-//! Starts the shards of a node, and waits for them to stop. A *shard* is the part of a node that runs on one core, with
-//! its own log.
+//! Starts the shards of a node, and waits for them to stop. A *shard* is the part of a node that runs on one CPU core,
+//! with its own log. A shard implements the trait `Core`, so the code also calls it `core`.
 //!
 //! `Executor::start` binds the node's port and spawns one thread for each shard. Each thread creates its I/O driver,
 //! and runs an event loop (`CoreLoop`). The shard itself is created by an async task on that loop, because recovering
@@ -69,9 +69,9 @@ pub struct ExecutorConfig {
     pub receive_buffers: ReceiveBufferSizes,
     /// The maximum number of clients per shard. The limit on open files may reduce it.
     pub clients_max: usize,
-    /// The limit on unsent bytes for one client, beyond which the shard holds large responses back. A lower limit
-    /// applies while all clients together have more than half of `client_backlogs_bytes_max`. A client without unsent
-    /// bytes may get a response of any size.
+    /// The limit on unsent bytes for one client. The shard delays large responses that would exceed it, except to a
+    /// client that has no unsent bytes. A lower limit applies while the total for all clients exceeds half of
+    /// `client_backlogs_bytes_max`.
     pub client_backlog_bytes_max: u64,
     /// The maximum number of unsent bytes for all clients of a shard together.
     pub client_backlogs_bytes_max: u64,
@@ -134,7 +134,7 @@ pub struct CoreEnvironment {
     pub counters: Arc<LoopCounters>,
 }
 
-/// How a server ended, if the runtime itself did not fail.
+/// How a node ended, if the runtime itself did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit {
     /// The failure that a shard has reported, for example because its disk has failed or the node has left its cluster.
@@ -142,7 +142,7 @@ pub struct Exit {
     pub failure: Option<Code>,
 }
 
-/// A handle to a running server. It owns the threads of the shards.
+/// A handle to a running node. It owns the threads of the shards.
 pub struct Executor<C> {
     address: SocketAddr,
     senders: Vec<MailboxSender<MailboxMessage<C>>>,
@@ -159,7 +159,7 @@ struct ShardLaunch<C> {
     shard: ShardId,
     address: SocketAddr,
     listener: OwnedFd,
-    /// The pacing of background I/O that all shards share. `None` if there is only one shard.
+    /// The schedule that limits the combined background I/O of all shards. `None` if there is only one shard.
     budgets: Option<Arc<BackgroundIoBudgets>>,
     mailbox: Mailbox<MailboxMessage<C>>,
     blocking_threads: BlockingThreads<MailboxMessage<C>>,
@@ -167,13 +167,13 @@ struct ShardLaunch<C> {
 
 impl<C: Core + 'static> Executor<C> {
     /// Binds the port and starts one thread for each shard. `make_core` is called on each of these threads to create
-    /// the shard.
+    /// the shard. If `signals` is given, a stop signal ends `wait`.
     ///
     /// Returns as soon as the threads are running and have chosen their I/O driver. The shards may still be recovering
     /// their logs at that point, and accept connections only afterwards.
     ///
     /// # Errors
-    /// Fails if the operating system refuses a resource that the server needs. See [`RuntimeError`].
+    /// Fails if the operating system refuses a resource that the node needs. See [`RuntimeError`].
     pub fn start<F, M>(
         config: ExecutorConfig,
         signals: Option<&Signals>,
@@ -256,8 +256,8 @@ impl<C: Core + 'static> Executor<C> {
 
     /// Blocks until a stop signal arrives or any shard ends. Then asks all shards to stop, and waits for their threads.
     ///
-    /// The wait ends after 15 seconds, plus any extra time that a shard has requested. Threads that are still running
-    /// then are abandoned, so the caller should exit the process after this call.
+    /// The threads get 15 seconds to end, plus any extra time that a shard has requested. Threads that take longer are
+    /// abandoned, so the caller should exit the process after this call.
     ///
     /// # Errors
     /// Fails if the thread of a shard returned an error or panicked. If several did, returns the error of the shard
@@ -281,8 +281,8 @@ impl<C: Core + 'static> Executor<C> {
                 (Ok(_), Ok(_)) | (_, Err(_)) => {}
             }
         }
-        // The helper thread, which makes blocking file system calls for the shards, may never exit: a hung shard keeps
-        // its queue open, and a hung disk blocks its calls. So this wait has the deadline too.
+        // The deadline applies to the helper thread too, because that thread may never exit. A hung shard keeps the
+        // thread's job queue open, and a hung disk blocks its system calls.
         if !deadline.wait_until(&self.counters, || self.helper_thread.is_finished()) {
             return ended;
         }
@@ -297,6 +297,7 @@ impl<C: Core + 'static> Executor<C> {
 }
 
 impl<C: Core + 'static> ShardLaunch<C> {
+    /// Starts the shard's thread. The thread holds `guard` and the directory lock until it ends.
     fn spawn<F, M>(
         self,
         guard: ShardGuard<C>,
@@ -327,6 +328,8 @@ impl<C: Core + 'static> ShardLaunch<C> {
             // An idle log makes one additional write, which records that its earlier writes are durable.
             writes_max: self.config.writes_in_flight + 1,
             directory_lock: self.config.directory_lock.clone(),
+            // The file worker threads inherit the shard's CPU affinity. With an empty list, this call allows all of the
+            // process's CPUs again.
             unpin: || avoid_shard_cores(&[]),
         }
     }
@@ -347,6 +350,8 @@ impl<C: Core + 'static> ShardLaunch<C> {
         network
     }
 
+    /// Runs the shard on the calling thread until it has stopped. Returns the failure that the shard has reported, if
+    /// any.
     fn run<F, M>(
         self,
         choice: DriverChoice,
@@ -412,7 +417,8 @@ impl<C: Core + 'static> ShardLaunch<C> {
     }
 }
 
-/// Drops the background tasks that never started, when the shard's thread ends.
+/// A guard that the shard's thread holds until it ends. Dropping the guard drops the background tasks that were spawned
+/// but never started.
 struct SpawnedTasksGuard(Rc<ColdIo>);
 
 impl Drop for SpawnedTasksGuard {

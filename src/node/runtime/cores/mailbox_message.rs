@@ -9,13 +9,13 @@ use margay_types::ShardId;
 
 /// A message in the mailbox of a core. `C` is the type of the shard.
 pub(crate) enum MailboxMessage<C> {
-    /// A helper thread's answer to a blocking job that a background task of this core has requested.
+    /// A helper thread's answer to a blocking job. The key identifies the job among those that this core has requested.
     JobAnswer(Key, JobAnswer),
     /// A connection that another core accepted, but that is addressed to this core's shard.
     Socket(HandedSocket),
     /// A message from the given shard of this node.
     Sibling(ShardId, SiblingMessage),
-    /// The result of a TLS handshake step, from the handshake thread.
+    /// The result of a step of a TLS handshake. A separate thread computes these steps.
     HandshakeStep(Box<StepResult>),
     /// A closure to run on the shard between two events.
     Visit(ShardVisitor<C>),

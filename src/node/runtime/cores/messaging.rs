@@ -1,21 +1,20 @@
 //! Sends and handles the messages between the threads of a node.
 //!
-//! Each core (the thread of a shard) has a bounded mailbox. It receives messages from *siblings* (the other shards of
-//! the node), sockets that another core accepted, the results of helper threads, and *visits* (closures to run on the
-//! shard).
+//! A *core* is the thread that runs one shard. In the code, the value `core` is that shard. Each core has a bounded
+//! mailbox, which receives these messages:
 //!
-//! ```text
-//!   other cores ──────── Sibling, Socket ───┐
-//!   helper threads ───── JobAnswer ─────────┼──> mailbox ──> on_mailbox_message
-//!   handshake thread ─── HandshakeStep ─────┤
-//!   any thread ───────── Visit ─────────────┘
-//! ```
+//! * `Sibling`: a message from another shard of the node.
+//! * `Socket`: a connection that another core has accepted, and *hands over* to this core.
+//! * `JobAnswer`: the result of a blocking call on a helper thread.
+//! * `HandshakeStep`: a result from the thread that computes TLS handshakes.
+//! * `Visit`: a closure to run on the shard, from any thread.
 //!
 //! Sibling messages, sockets and visits that arrive while the shard is still starting are buffered until it is ready.
+//! The buffers for sockets and visits are bounded.
 //!
 //! If the destination's mailbox is full, the sending core keeps its sibling messages and sockets, and retries in each
-//! turn (iteration of its event loop). The sender may sleep between retries. Otherwise a hung core would make it spin.
-//! The 10 ms tick ensures that it retries soon.
+//! turn (iteration of its event loop). Pending retries do not keep the sender awake, because a hung destination would
+//! then make it spin. The sender's 10 ms tick ensures that it retries soon.
 
 use super::core_loop::{CoreLoop, LoopParts, Stage};
 use super::mailbox_message::MailboxMessage;
@@ -40,7 +39,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         let own = *shard;
         let mut outgoing = network.outgoing.borrow_mut();
         if matches!(self.stage, Stage::Draining) {
-            // This shard is about to end, which stops the whole node. So its unsent messages no longer matter.
+            // The whole node stops when this shard ends, so the unsent messages no longer matter.
             return;
         }
         outgoing.deliver_to_siblings(|to, message| {
@@ -57,9 +56,9 @@ impl<C: Core + 'static> CoreLoop<C> {
         });
     }
 
-    /// Sends each connection that this core has accepted, but that is meant for another shard, to that shard's core. If
-    /// the destination cannot take a socket, the socket waits here for a retry. It is refused if `HANDED_SOCKETS_MAX`
-    /// sockets are already waiting.
+    /// Hands the connections that are meant for other shards over to their cores. If a destination cannot take a
+    /// socket, the socket is kept for a retry. If `HANDED_SOCKETS_MAX` sockets are kept already, the connection is
+    /// refused instead.
     pub(crate) fn hand_sockets_over(&mut self, now_ns: u64) {
         let LoopParts {
             network, shards, ..
@@ -80,8 +79,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Handles messages from the mailbox, up to a limit on their number and on the time. Other threads may keep filling
-    /// the mailbox, and must not delay this core's ticks, heartbeats and sends.
+    /// Handles messages from the mailbox: at most `MESSAGES_PER_TURN_MAX`, and for about `MESSAGES_TIME_MAX` at most.
+    /// Without these limits, threads that keep filling the mailbox could delay this core's ticks, heartbeats and sends.
     pub(crate) fn handle_messages(&mut self, now_ns: u64) {
         let mut end_ns = None;
         for _ in 0..MESSAGES_PER_TURN_MAX {
@@ -114,8 +113,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             },
             MailboxMessage::Visit(visit) => match &mut self.core {
                 Some(core) => visit(core),
-                // Beyond this limit, the visit is dropped, even a forced one. A sender that expects an answer sees its
-                // channel close.
+                // If the buffer is full, the visit is dropped, even if it was sent with `Shards::force_visit`. A sender
+                // that waits for an answer on a channel sees that channel close.
                 None if self.early_visits.len() < MAILBOX_MESSAGES_MAX => {
                     self.early_visits.push(visit)
                 }
@@ -135,8 +134,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         match (&self.stage, &mut self.core) {
             (Stage::Running, Some(core)) => {
                 network.on_handed_socket(ring, handed, &mut CoreContext { core, now_ns });
-                // Publish the count immediately, because this core might hang before its next tick. Other cores use the
-                // count to decide whether to hand over more sockets.
+                // Publish the number of connections now, because this core might hang before its next tick publishes
+                // it. Other cores use the number to decide whether to hand over more sockets.
                 counters.set_connections(network.connection_count(), network.client_count());
             }
             (Stage::Starting, _) if network.can_queue_early_socket(self.early_sockets.len()) => {

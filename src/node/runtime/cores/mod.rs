@@ -1,12 +1,15 @@
-//! The threads that run the shards of a node. Each such thread is called a *core*, and has its own event loop.
+//! The threads that run the shards of a node. A *shard* is a part of the node with its own log. Its thread is called a
+//! *core*, and has its own event loop.
 //!
-//! * `executor` starts the threads and joins them. `driver` chooses io_uring or epoll for all of them, and
-//!   `shutdown_watch` waits for a reason to stop.
-//! * `core_loop` is the event loop. `tasks` runs it together with the shard's background tasks.
-//! * `stage` takes a loop through the stages starting, running, leaving and draining.
+//! * `executor` starts the threads and joins them.
+//! * `driver` chooses io_uring or epoll for all threads.
+//! * `shutdown_watch` waits for a stop signal or for the end of a shard.
+//! * `core_loop` is the event loop.
+//! * `tasks` runs the loop together with the shard's background tasks.
+//! * `stage` takes a loop through its stages, from startup to shutdown.
 //! * `accepting` accepts new connections.
-//! * `messaging` sends and handles the messages between threads, which `mailbox_message` defines. `shards` is the
-//!   handle through which other threads send them.
+//! * `mailbox_message` defines the messages between threads, and `messaging` sends and handles them.
+//! * `shards` is the handle through which any thread sends such messages.
 //! * `shard_core` adapts the engine's `Shard` to the interface that the loop calls.
 
 pub(crate) mod accepting;

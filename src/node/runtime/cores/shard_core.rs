@@ -1,7 +1,9 @@
-//! Adapts the engine's `Shard` to the `Core` trait, through which the event loop drives it.
+//! Adapts the engine's `Shard` (the part of a node that runs on one thread) to the `Core` trait, through which the
+//! event loop drives it.
 //!
-//! Most calls are simply forwarded. The adapter also logs the shard's notices and failures, and reports the node's TLS
-//! state to the first shard, because the engine has no access to certificates.
+//! Most calls are simply forwarded. The adapter also logs the shard's failures and its *notices* (messages for
+//! operators). The engine has no access to certificates, so the adapter reports the node's TLS state to the node's
+//! first shard.
 
 use crate::config::MODE_WARNING;
 use crate::runtime::clock::BootClock;
@@ -57,12 +59,13 @@ pub struct ShardCore {
     facts: NodeFacts,
     /// The code of the first failure that has stopped the shard.
     failure: Option<Code>,
-    /// The node's TLS state. Only the first shard has it, and reports it to operators.
+    /// The node's TLS state. `None` if TLS is off, or if this is not the first shard.
     security: Option<Arc<Security>>,
     ticks: u64,
+    /// Whether the node has a certificate but no `security.mode` setting. Only set on the first shard.
     lacks_security_mode: bool,
-    /// Whether the node's certificate named another cluster at the last check. The warning about that is logged only
-    /// when this becomes `true`.
+    /// Whether the node's certificate named another cluster at the last check. A warning is logged only when this flag
+    /// changes to `true`.
     has_foreign_certificate: bool,
 }
 
@@ -89,8 +92,9 @@ impl ShardCore {
         self
     }
 
-    /// Sets whether the node has a certificate but no `security.mode` setting, which leaves it without TLS. The first
-    /// shard then reports this to `margay health`. Call this before `with_security`, which passes it on to the shard.
+    /// Records whether the node runs without TLS because it has a certificate but no `security.mode` setting. The first
+    /// shard reports this problem to `margay health`. Call this function before `with_security`, which passes the
+    /// problem on to the shard.
     pub fn lacking_security_mode(mut self, is_lacking: bool) -> Self {
         self.lacks_security_mode = is_lacking && self.facts.shard == ShardId::FIRST;
         self
@@ -160,6 +164,8 @@ impl Core for ShardCore {
     fn on_tick(&mut self) {
         self.shard.on_tick();
         self.ticks += 1;
+        // A node may found a new cluster only after it has accepted connections for a while. The wait gives the members
+        // of an existing cluster time to contact it. `has_listened` records that the wait is over.
         if self.ticks == FOUNDING_LISTEN_TICKS && self.facts.shard == ShardId::FIRST {
             service_state::update(|it| it.has_listened = true);
         }
@@ -269,8 +275,8 @@ impl Core for ShardCore {
             return;
         };
         if self.failure.is_none() && self.shard.is_ready_to_stop() {
-            // A shutdown cancels background I/O, such as the filling of a preallocated log segment. The resulting error
-            // is not a failure of the disk.
+            // The shard has already completed its shutdown. A shutdown cancels background I/O, such as the filling of a
+            // preallocated log segment, and the resulting error is not a failure of the disk.
             return;
         }
         let code = code_of(&failure);
@@ -290,6 +296,7 @@ impl Core for ShardCore {
         self.shard.request_stop();
     }
 
+    /// Requests extra time if the shutdown is waiting for damaged or deleted log segments to be rewritten.
     fn stop_delay_ns(&self) -> u64 {
         u64::from(self.shard.unfinished_rewrite() == Some(RewriteStatus::Awaited))
             * STOP_REWRITE_TICKS_MAX
@@ -300,6 +307,8 @@ impl Core for ShardCore {
         self.failure.is_some() || self.shard.is_ready_to_stop()
     }
 
+    /// Returns the code of the first failure. Without one, returns `LogDeviceFailed` if the shutdown has timed out
+    /// waiting for damaged or deleted log segments to be rewritten.
     fn failure(&self) -> Option<Code> {
         let is_damaged = self.shard.unfinished_rewrite() == Some(RewriteStatus::GivenUp);
         self.failure.or(is_damaged.then_some(Code::LogDeviceFailed))

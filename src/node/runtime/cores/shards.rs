@@ -1,5 +1,5 @@
-//! Provides the handle through which other threads send messages to the shards of a running server, and read their
-//! counters.
+//! Provides the handle through which any thread can send messages to the shards of a running server, and read their
+//! counters. Each shard runs on its own thread, and receives messages in a bounded mailbox.
 
 use super::mailbox_message::{MailboxMessage, ShardVisitor};
 use crate::runtime::loop_counters::LoopCounters;
@@ -52,14 +52,14 @@ impl<C> Shards<C> {
         }
     }
 
-    /// Puts an accepted socket into the mailbox of the shard `to`.
+    /// Puts an accepted socket into the mailbox of the shard `to`. The socket is dropped if there is no such shard.
     ///
     /// The shard may have at most `sockets_max` sockets, counting both its connections and the sockets in its mailbox.
     /// Without this limit, sockets for a hung shard would use up the descriptors that the other shards need for their
     /// logs.
     ///
     /// # Errors
-    /// Returns the message with the socket if the shard has reached that limit, or if its mailbox is full.
+    /// Returns the message that contains the socket, if the shard has reached that limit or its mailbox is full.
     #[expect(
         clippy::result_large_err,
         reason = "it is the letter itself, which the caller still needs"

@@ -1,11 +1,8 @@
 //! Waits until a node should stop, and limits how long its shutdown may take.
 //!
-//! The node's work runs in *shards*, each on its own thread. The waiting is done on another thread, so a hung shard
-//! cannot keep the process alive.
-//!
-//! ```text
-//!   running ── a signal, or a shard has ended ──> stopping ── all shards have ended, or END_TIMEOUT ──> over
-//! ```
+//! The node's work runs in *shards*, each on its own thread. The shutdown begins when a stop signal arrives, or when
+//! any shard ends. The shards then have `END_TIMEOUT` to end, plus any extra time that a shard requests. The thread
+//! that waits for them runs no shard, so a hung shard cannot keep the process alive.
 
 use super::shards::Shards;
 use crate::runtime::clock::{BootClock, nanoseconds};
@@ -33,6 +30,7 @@ pub(super) struct ShutdownWatch {
     shared: Arc<Shared>,
 }
 
+/// The state that the `ShutdownWatch` shares with the `ShardGuard`s.
 struct Shared {
     /// An eventfd that becomes readable when any shard has ended.
     wake_fd: OwnedFd,
@@ -40,8 +38,8 @@ struct Shared {
     has_ended: Box<[AtomicBool]>,
 }
 
-/// A guard that the thread of a shard owns. Dropping it, even in a panic, marks the shard as ended and asks all other
-/// shards to stop.
+/// A guard that the thread of a shard owns. When the guard is dropped, even in a panic, it marks the shard as ended and
+/// asks all other shards to stop.
 pub(super) struct ShardGuard<C> {
     shard: ShardId,
     shards: Shards<C>,
@@ -105,8 +103,10 @@ impl<C> Drop for ShardGuard<C> {
 }
 
 impl Deadline {
-    /// Blocks until `is_done` returns `true`. Returns `false` if the deadline passes first. The deadline is extended by
-    /// the longest delay that any of the `shards` has requested.
+    /// Blocks until `is_done` returns `true`. Returns `false` if the deadline passes first.
+    ///
+    /// `shards` has the counters of each shard, in which the shard can request extra time. The longest request extends
+    /// the deadline.
     pub(super) fn wait_until(
         self,
         shards: &[Arc<LoopCounters>],

@@ -1,14 +1,14 @@
-//! Moves a core (the thread of a shard) through its stages, from startup to shutdown.
+//! Moves a core through its stages, from startup to shutdown. A *core* is the thread that runs one shard. In the code,
+//! the value `core` is that shard.
 //!
-//! ```text
-//!     Starting ──> Running ──> Leaving ──> Draining ──> the event loop ends
-//!         └── stop requested, or startup failed ──^
-//! ```
+//! The stages normally follow in this order:
 //!
-//! * `Starting` ends when the shard has been created, which includes recovering its log.
-//! * `Running` ends when the shard has stopped, or has not stopped within a timeout after it was asked to.
-//! * `Leaving` ends when the connections have sent their remaining bytes, or after `LINGER`.
-//! * `Draining` ends when the kernel has completed all operations of the core.
+//! 1. `Starting` ends when the shard has been created, which includes recovering its log.
+//! 2. `Running` ends when the shard has stopped. After a stop request, it also ends on a timeout.
+//! 3. `Leaving` ends when the connections have sent their remaining bytes, or after the time `LINGER`.
+//! 4. `Draining` ends when the kernel has completed all operations of the core. The event loop then exits.
+//!
+//! If the startup fails, or a stop is requested during it, the core goes from `Starting` directly to `Draining`.
 
 use super::core_loop::{CoreLoop, LoopParts, Stage};
 use crate::runtime::clock::{BootClock, nanoseconds};
@@ -21,8 +21,8 @@ use margay_engine::shard::Clock;
 impl<C: Core + 'static> CoreLoop<C> {
     /// Returns whether the core is draining and the kernel has completed all its operations.
     ///
-    /// The loop calls this only when no background task can make progress, and ends if the result is `true`. Tasks that
-    /// still exist are dropped then, so this function logs a warning about them.
+    /// The loop calls this function only when no background task can make progress. If the result is `true`, the loop
+    /// exits and the remaining tasks are dropped. This function logs a warning if there are such tasks.
     pub(crate) fn is_drained(&self) -> bool {
         let is_drained =
             matches!(self.stage, Stage::Draining) && self.parts.ring.started_count() == 0;
@@ -37,6 +37,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         is_drained
     }
 
+    /// Asks a running shard to stop, and starts the timeout for that. A core that is still starting begins to drain.
     pub(crate) fn request_stop(&mut self, now_ns: u64) {
         self.parts.counters.set_asked_to_stop();
         match (&self.stage, &mut self.core) {
@@ -51,6 +52,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
+    /// Enters the next stage if the current stage has ended.
     pub(crate) fn advance_stage(&mut self, now_ns: u64) {
         match self.stage {
             Stage::Starting => self.take_startup_result(now_ns),

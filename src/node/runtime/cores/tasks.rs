@@ -1,8 +1,8 @@
-//! Runs the event loop of a shard together with the shard's background tasks. This is the only file of this crate that
-//! uses the async executor glommio.
+//! Runs the event loop of a shard (a per-core thread) together with the shard's background tasks. This is the only file
+//! of this crate that uses the async executor glommio.
 //!
-//! glommio needs io_uring, and locks memory for its own rings. If io_uring is not in use or too little memory can be
-//! locked, the loop polls the tasks itself, in a `FuturesUnordered`.
+//! glommio needs io_uring, and locks memory for its own io_uring instances. If io_uring is not in use, or glommio
+//! cannot be started, the loop polls the tasks itself, in a `FuturesUnordered`.
 
 use super::core_loop::{CoreLoop, TaskHooks};
 use crate::runtime::core_trait::Core;
@@ -23,7 +23,7 @@ pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>
         && let Some(executor) = executor(parts.shards.ids().count())
     {
         return executor.run(core_loop.run(TaskHooks {
-            // The join handle is not needed, because `ColdIo` tracks the task until it ends.
+            // The join handle is not needed, because the event loop has its own count of the tasks that have not ended.
             spawn: &|task| drop(glommio::spawn_local(task).detach()),
             yield_once: async || glommio::executor().yield_now().await,
         }));
@@ -51,7 +51,7 @@ fn executor(shard_count: usize) -> Option<LocalExecutor> {
             .preempt_timer(EXECUTOR_PREEMPT_TIME)
             .make()
     };
-    // Other processes of the same user may have used up the limit on locked memory. glommio panics if the kernel
-    // refuses its very first ring.
+    // glommio panics if the kernel refuses to create its first io_uring instance. That can happen despite the check
+    // above, because other processes of the same user may have used up the limit on locked memory.
     std::panic::catch_unwind(make).ok()?.ok()
 }

@@ -1,10 +1,10 @@
 //! The global allocator for servers (mimalloc), and its tuning.
 //!
-//! The allocator counts the bytes in use. The resident size of the process is a poor measure of them, because it hardly
+//! The allocator counts the bytes in use. The resident size of the process cannot replace this count, because it hardly
 //! falls when scattered allocations are freed.
 //!
-//! A background thread returns free memory to the kernel, so that this work does not stall the shards (the per-core
-//! threads that serve requests).
+//! A background thread *purges* free memory, which means that it returns the memory to the kernel. This keeps that work
+//! away from the shards (the per-core threads that serve requests).
 
 use super::root::HostRoot;
 use libmimalloc_sys as allocator;
@@ -21,14 +21,16 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Allocator;
 
-/// Each thread counts its allocations locally, and updates the process-wide count only when its local balance exceeds
-/// this many bytes in either direction.
+/// Each thread keeps a local balance of allocated minus freed bytes. The thread adds its balance to the process-wide
+/// count when the absolute value exceeds this limit.
 const UNCOUNTED_BYTES_MAX: isize = 64 << 10;
 static ALLOCATED_BYTES: AtomicIsize = AtomicIsize::new(0);
 thread_local! {
+    /// This thread's balance that is not yet included in `ALLOCATED_BYTES`.
     static UNCOUNTED_BYTES: Cell<isize> = const { Cell::new(0) };
 }
 
+/// Counts an allocation, or a deallocation if `bytes` is negative.
 #[inline(always)]
 fn count(bytes: isize) {
     let sum = UNCOUNTED_BYTES.get().wrapping_add(bytes);
@@ -74,29 +76,30 @@ pub(super) fn allocated_bytes() -> u64 {
     u64::try_from(ALLOCATED_BYTES.load(Relaxed)).unwrap_or(0)
 }
 
-/// The number of mimalloc's option `mi_option_purge_delay`: the milliseconds for which memory stays free before
-/// mimalloc purges it (returns it to the kernel).
+/// The id of mimalloc's option `mi_option_purge_delay`. The option sets how many milliseconds memory stays free before
+/// mimalloc purges it.
 const PURGE_DELAY: allocator::mi_option_t = 15;
-/// A purge delay so long that [`run_purge_loop`] always purges first.
+/// The value for `PURGE_DELAY`. It is so long that [`run_purge_loop`] purges free memory before mimalloc would.
 const PURGE_DELAY_MS: std::ffi::c_long = 600_000;
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of mimalloc's option for the size of its next arena (a range of addresses that it reserves at once).
+/// The id of mimalloc's option for the size of its next arena. An *arena* is a range of addresses that mimalloc
+/// reserves at once.
 const ARENA_RESERVE: allocator::mi_option_t = 23;
 /// The size of an arena is a multiple of this value.
 const ARENA_BYTES_MIN: u64 = 32 << 20;
-/// The largest arena that is reserved in advance. If the resource limits leave more than this, nothing is reserved,
-/// because mimalloc's own reservations are then small compared with the limits.
+/// The largest arena that `reserve_within_limits` reserves. If the resource limits would allow a larger one, they are
+/// generous enough for mimalloc's default behaviour, and nothing is reserved.
 const ARENA_BYTES_MAX: u64 = 8 << 30;
-/// The number of mimalloc's option for how many partly used pages a thread keeps for each block size.
+/// The id of mimalloc's option for how many partly used pages a thread keeps for each block size.
 const PAGE_MAX_RECLAIM: allocator::mi_option_t = 41;
 /// The value for `PAGE_MAX_RECLAIM`. It bounds the work of [`abandon_thread_pages`], which visits each free block in
-/// the thread's pages. Without the limit, that takes up to 0.5 s per GiB.
+/// the thread's pages. Without the limit, that function takes up to 0.5 s per GiB.
 const OWN_PAGES_MAX: std::ffi::c_long = 256;
 
 /// Periodically returns free memory to the kernel. Runs on a dedicated thread.
 ///
-/// By default, mimalloc does this work on the next thread that allocates. After a large checkpoint, that thread is a
-/// shard, and everything on its core would stall for tens of milliseconds.
+/// By default, mimalloc does this work on the next thread that allocates. If that thread is a shard and much memory was
+/// freed, as after a large checkpoint, the shard stalls for tens of milliseconds.
 fn run_purge_loop() {
     loop {
         thread::sleep(PURGE_INTERVAL);
@@ -105,10 +108,10 @@ fn run_purge_loop() {
     }
 }
 
-/// Makes the calling thread abandon its heap pages, as if the thread had exited. Only then can other threads reuse the
-/// free blocks in those pages, or empty the pages so that [`run_purge_loop`] can purge them.
+/// Makes the calling thread abandon its heap pages, as if the thread had exited. Other threads can then reuse the free
+/// blocks in those pages. Pages that become empty can be purged by [`run_purge_loop`].
 pub(crate) fn abandon_thread_pages() {
-    // The heap of the main thread cannot be initialised a second time. No shard runs on that thread.
+    // Skip the main thread, because its heap cannot be initialised a second time. No shard runs on that thread.
     if rustix::thread::gettid() != rustix::process::getpid() {
         // SAFETY: the thread's existing allocations stay valid, and it has a new heap before it allocates again.
         unsafe {
@@ -118,8 +121,8 @@ pub(crate) fn abandon_thread_pages() {
     }
 }
 
-/// Starts the thread that runs `run_purge_loop`, and returns whether that succeeded. The thread starts with all signals
-/// blocked, because a signal that was delivered to it would terminate the process.
+/// Starts the thread that runs `run_purge_loop`, and returns whether that succeeded. All signals are blocked in the new
+/// thread. Otherwise a signal could be delivered to that thread, and would terminate the process.
 fn spawn_purge_thread() -> bool {
     let Ok(before) = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK) else {
         return false;
@@ -138,9 +141,12 @@ fn is_mimalloc_in_use() -> bool {
 
 /// Reserves one large arena in advance if the process has a low `RLIMIT_DATA` or `RLIMIT_AS`.
 ///
-/// These limits count mapped addresses, and mimalloc maps 128 MiB or more at a time. One such step could use up the
-/// rest of the limit, and the next new thread or table would then abort the process. So this function reserves up to
-/// two thirds of the limit at startup, and configures mimalloc to map only as much as it needs afterwards.
+/// These limits count mapped addresses, and mimalloc normally maps 128 MiB or more at a time. One such step could use
+/// up the rest of the limit. The next mapping, such as the stack of a new thread, would then fail and abort the
+/// process.
+///
+/// The arena is sized so that the process has mapped about two thirds of the limit. Beyond the arena, mimalloc is
+/// configured to map only as much as it needs.
 fn reserve_within_limits() {
     let root = HostRoot::real();
     let left = |(resource, title): (Resource, &str)| {
@@ -157,6 +163,7 @@ fn reserve_within_limits() {
         .filter_map(left)
         .min();
     if let Some(bytes) = least.filter(|it| *it <= ARENA_BYTES_MAX) {
+        // The three flags mean: commit the memory, use no large pages, and let any heap use the arena.
         // SAFETY: no other thread runs yet. If the size is too small or the kernel refuses it, nothing is reserved.
         unsafe {
             allocator::mi_option_set(ARENA_RESERVE, 0);
@@ -176,7 +183,8 @@ fn reserve_within_limits() {
 /// If the program uses mimalloc, this starts a thread that returns free memory to the kernel, so that the shards do not
 /// have to.
 pub fn tune() {
-    // glibc reserves 64 MiB of addresses for each thread's arena, and these count towards `RLIMIT_AS`.
+    // glibc's `malloc` reserves a 64 MiB arena for each thread, and these addresses count towards `RLIMIT_AS`. If that
+    // limit is set, allow only one arena.
     #[cfg(target_env = "gnu")]
     if getrlimit(Resource::As).current.is_some() {
         // SAFETY: the call only sets an option, and no other thread runs yet.

@@ -1,7 +1,8 @@
 //! Reloads TLS certificates when their files have changed, and on SIGHUP.
 //!
-//! A background thread polls the files and compares their contents. Secrets are usually replaced by pointing a symbolic
-//! link to another folder, and the kernel's file notifications would miss that.
+//! A background thread polls the files and compares their contents. It does not use the kernel's file notifications,
+//! because certificates are often replaced by pointing a symbolic link to another folder. The notifications would miss
+//! such a change.
 
 use super::signal::Signals;
 use crate::runtime::clock::BootClock;
@@ -25,10 +26,10 @@ pub fn watch(store: &Arc<Store>) -> Result<(), RuntimeError> {
 }
 
 /// Starts a thread that reloads the certificates in `stores` when their files change, and on SIGHUP. The thread also
-/// logs a warning when a certificate is about to expire.
+/// logs a warning when a certificate is about to expire. SIGHUP must already be blocked.
 ///
-/// This is for a proxy such as `margay etcd`, which has no `health` report to show that warning. SIGHUP must already be
-/// blocked.
+/// A node shows that warning in its health report. This function is for proxies such as `margay etcd`, which have no
+/// such report.
 ///
 /// # Errors
 /// Fails in the same cases as [`watch`].
@@ -49,6 +50,8 @@ pub fn watch_and_warn(stores: &[Arc<Store>]) -> Result<(), RuntimeError> {
     })
 }
 
+/// Starts the polling thread, which calls `after_poll` each time that it has polled a store. The thread ends when any
+/// of the `stores` has been dropped.
 fn watch_with(
     stores: &[Arc<Store>],
     mut after_poll: impl FnMut(&Store) + Send + 'static,
@@ -76,6 +79,8 @@ fn watch_with(
     })
 }
 
+/// Reloads the certificates of `store` and logs the outcome. `is_forced` is set after a SIGHUP. Without it, changed
+/// files are loaded only when two reads in a row return the same contents, because an update may still be in progress.
 fn reload_if_changed(store: &Store, is_forced: bool) {
     let reload = match is_forced {
         true => store.reload(),

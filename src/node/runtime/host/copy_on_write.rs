@@ -1,13 +1,13 @@
-//! Prevents the file system from using copy-on-write for the files of the log.
+//! Prevents the file system from using copy-on-write for the files of a node's write-ahead logs.
 //!
-//! A log survives a full disk because it overwrites space that it has preallocated. But in these cases even an
-//! overwrite needs free space:
+//! A log can be written on a full disk, because it overwrites space that it has preallocated. But in these cases even
+//! an overwrite needs free space:
 //!
 //! * The file is on btrfs, and lacks the `NOCOW` attribute.
 //! * The file is on btrfs or XFS, and shares its blocks with a copy or a snapshot.
 //! * The file is a copy, and has holes where the original had preallocated space.
 //!
-//! This module sets the attribute on the node's folders, fills the holes, and unshares the blocks.
+//! This module sets `NOCOW` on the node's folders, fills the holes, and unshares the blocks.
 
 use super::devices::{Mount, folder_per_file_system, log_folders};
 use margay_engine::storage::manifest::{FILE_NAMES, NODES_FILE_NAMES};
@@ -33,7 +33,8 @@ pub fn turn_off(folder: &Path) {
 }
 
 /// Tries to ensure that the logs and manifests (metadata files) in the data directory `data` can be overwritten without
-/// free disk space. Turns copy-on-write off for their folders, fills holes in the files, and unshares their blocks.
+/// free disk space. To that end, turns copy-on-write off for their folders, fills holes in the files, and unshares
+/// their blocks.
 ///
 /// Returns `None` on success, or else the reason why writes still need free space.
 pub fn avoid(data: &Path) -> Option<String> {
@@ -65,6 +66,7 @@ pub fn avoid(data: &Path) -> Option<String> {
         {
             return Some(format!("{} lacks the attribute C", path.display()));
         }
+        // `blocks` counts the allocated space in units of 512 bytes.
         let hole_bytes = file
             .metadata()
             .map_or(0, |it| it.len().saturating_sub(it.blocks() * 512));
@@ -79,8 +81,8 @@ pub fn avoid(data: &Path) -> Option<String> {
     let free_bytes = statvfs(data).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
     let has_shared = lacking.iter().any(|(_, mode)| !mode.is_empty());
     let needed_bytes = lacking_bytes + if has_shared { MARGIN_BYTES } else { 0 };
-    // Do not start unless there is space for all files. Otherwise the work would fill the disk, and still leave files
-    // that need free space to be written.
+    // Allocate nothing unless there is space for all files. A partial allocation would fill the disk, while the
+    // remaining files would still need free space for their writes.
     let allocated = lacking
         .iter()
         .try_for_each(|(path, mode)| match free_bytes < needed_bytes {
@@ -103,13 +105,14 @@ pub fn log_files(data: &Path, log_count: usize) -> impl Iterator<Item = PathBuf>
     entries.map(|it| it.path()).filter(|it| it.is_file())
 }
 
+/// Calls `fallocate` on the whole file, and syncs it. Depending on `mode`, this fills holes or unshares blocks.
 fn allocate(path: &Path, mode: FallocateFlags) -> io::Result<()> {
     let file = File::options().write(true).open(path)?;
     fallocate(&file, mode, 0, file.metadata()?.len())?;
     file.sync_all()
 }
 
-/// The number of extents that one `FIEMAP` call requests.
+/// The number of extents that one call of the ioctl `FIEMAP` requests. That ioctl lists the extents of a file.
 const EXTENTS_PER_CALL: u32 = 32;
 
 /// `struct fiemap` of Linux.
@@ -140,7 +143,9 @@ struct Extent {
 /// Returns how many bytes of `file` are in extents that are shared with another file or a snapshot. Returns zero if the
 /// file system does not report this.
 fn count_shared_bytes(file: &File) -> u64 {
+    /// `FS_IOC_FIEMAP` of Linux. The opcode encodes the size of `struct fiemap` without its extents, which is 32 bytes.
     const FIEMAP: Opcode = opcode::read_write::<[u8; 32]>(b'f', 11);
+    /// `FIEMAP_EXTENT_SHARED` of Linux.
     const SHARED: u32 = 0x2000;
     let (mut start, mut shared_bytes) = (0, 0);
     loop {

@@ -46,15 +46,15 @@ impl Mount {
         Self::of(&HostRoot::real(), &directory.canonicalize().ok()?).ok()
     }
 
-    /// Returns whether a program outside the kernel serves this file system, as with FUSE. The kernel then cannot know
+    /// Returns whether a program outside this kernel serves the file system, as with FUSE. The kernel then cannot know
     /// which other mounts show the same files.
     fn is_served_by_process(&self) -> bool {
         let kind = self.file_system.split('.').next().unwrap_or_default();
         ["fuse", "fuseblk", "virtiofs", "9p", "vboxsf"].contains(&kind)
     }
 
-    /// Returns the device number if a file lock covers only this mount, and so may not exclude a process that reaches
-    /// the same files through another mount. Returns `None` otherwise.
+    /// Returns the mount's device number if file locks apply only within this mount. Such a lock may not exclude a
+    /// process that reaches the same files through another mount. Returns `None` for other mounts.
     pub(super) fn lock_scope_device(self) -> Option<String> {
         // NFS shows its option `nolock` as `local_lock=all`. `nobrl` is an option of SMB.
         let options = ["local_lock=all", "local_lock=flock", "nobrl"];
@@ -63,8 +63,10 @@ impl Mount {
         is_confined.then_some(self.device)
     }
 
-    /// Returns the reason why direct I/O would not give its usual guarantees on this mount, even if the file system
+    /// Returns the reason if direct I/O would not give its usual guarantees on this mount, even if the file system
     /// accepts `O_DIRECT`. For example, a FUSE server need not make a write durable unless a sync follows.
+    ///
+    /// The messages mention *scrubs*, which read stored data again in order to detect damage on the disk.
     pub(super) fn direct_io_problem(&self) -> Option<String> {
         let cache = "scrubs may read its cache instead of the disk";
         if self.is_served_by_process() {
@@ -81,7 +83,7 @@ impl Mount {
     }
 
     /// Returns the sysfs folders of the disks that hold the data. For a logical volume or a RAID, these are its member
-    /// disks.
+    /// disks. Fails for major device number 0, which means that the file system names no block device.
     pub(super) fn disks(&self, root: &HostRoot) -> Result<Vec<String>, String> {
         if self.device.starts_with("0:") {
             return Err(format!("{} names no block device", self.file_system));
@@ -106,8 +108,11 @@ impl Mount {
         options.iter().any(|option| self.has_option(option))
     }
 
-    /// Returns whether any of the data is stored only in memory. That is the case for a file system such as tmpfs, on a
-    /// RAM disk, and on a loop device whose backing file is on a file system in memory.
+    /// Returns whether any of the data is stored only in memory. That is the case for:
+    ///
+    /// * a file system such as tmpfs;
+    /// * a RAM disk;
+    /// * a loop device whose backing file is on a file system such as tmpfs.
     pub(super) fn is_in_memory(&self, root: &HostRoot) -> bool {
         let is_of_memory = |mount: &Self| {
             ["tmpfs", "ramfs", "devtmpfs", "rootfs"].contains(&mount.file_system.as_str())
@@ -132,6 +137,7 @@ impl Mount {
             .is_ok_and(|disks| !disks.iter().any(is_virtual))
     }
 
+    /// Parses a line of `/proc/self/mountinfo`. The kernel escapes some characters of the mount point in octal.
     fn parse(line: &str) -> Option<Self> {
         let (mount, kind) = line.split_once(" - ")?;
         let mut point = mount.split(' ').nth(4)?.to_owned();
@@ -152,8 +158,8 @@ impl Mount {
     }
 }
 
-/// Returns the sysfs folders of the lowest-level disks below the block device that `link` points to. For a plain disk,
-/// the result is that disk.
+/// Returns the sysfs folders of the lowest-level disks below a block device. `link` is the device's symbolic link in
+/// sysfs. For a plain disk, the result is that disk.
 pub(super) fn member_disks(root: &HostRoot, link: &str) -> Result<Vec<String>, String> {
     let mut disks = Vec::new();
     let mut links = vec![link.to_owned()];
@@ -168,15 +174,15 @@ pub(super) fn member_disks(root: &HostRoot, link: &str) -> Result<Vec<String>, S
     Ok(disks)
 }
 
-/// Returns the log folders that exist in the data directory `data`.
+/// Returns the log folders in the data directory `data`, in the order of their ids, up to the first missing folder.
 pub(super) fn log_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
     (0..)
         .map(|id| log_directory(data, id))
         .take_while(|it| it.is_dir())
 }
 
-/// Returns one folder on each file system that a node writes to, beginning with the data directory. The folder of a log
-/// can be a mount point, or a link to another drive.
+/// Returns one folder on each file system that a node writes to, beginning with the data directory `data`. There can be
+/// several file systems, because a log folder can be a mount point or a link to another drive.
 pub(super) fn folder_per_file_system(data: &Path) -> Vec<PathBuf> {
     let device = |folder: &Path| stat(folder).ok().map(|it| it.st_dev);
     let (mut folders, mut devices) = (vec![data.to_owned()], vec![device(data)]);
@@ -190,6 +196,7 @@ pub(super) fn folder_per_file_system(data: &Path) -> Vec<PathBuf> {
     folders
 }
 
+/// Returns the kernel's id of the mount that contains `path`. This id is the first field of a line in `mountinfo`.
 fn mount_id(root: &HostRoot, path: &Path) -> Option<String> {
     let opened = open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
     let details = format!("/proc/self/fdinfo/{}", opened.as_raw_fd());

@@ -1,7 +1,9 @@
-//! Collects the information about this process and its host that a node sends to `margay debug bundle`.
+//! Collects information about this process and its host. The command `margay debug bundle` requests it from a node, as
+//! a list of named text files.
 //!
-//! A shard answers that request, so nothing here may wait for a disk: all data comes from memory or from `/proc`. The
-//! environment and the command line are left out, because a custom server built on Margay may have secrets there.
+//! The request is answered on a thread that also serves clients, so nothing here may wait for a disk. All data comes
+//! from memory or from `/proc`. The environment and the command line are left out, because a custom server built on
+//! Margay may have secrets there.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -26,6 +28,7 @@ const KERNEL_FILES: [(&str, &str); 9] = [
     ("limits", "/proc/self/limits"),
 ];
 
+/// The most recent log output of this process.
 static LOG: Mutex<VecDeque<u8>> = Mutex::new(VecDeque::new());
 static SETTINGS: OnceLock<String> = OnceLock::new();
 
@@ -67,8 +70,8 @@ pub(crate) fn files() -> Vec<(String, String)> {
     files
 }
 
-/// Returns a table with the current system call and wait channel of each thread. It helps to find out why a shard
-/// hangs.
+/// Returns a table with the current system call of each thread, and the kernel function in which the thread waits. The
+/// table helps to find out why a thread hangs.
 fn threads() -> String {
     let mut text = "name\tsystem call\twaits in\n".to_owned();
     for thread in fs::read_dir("/proc/self/task")

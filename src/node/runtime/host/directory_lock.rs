@@ -1,15 +1,14 @@
 //! Ensures that only one process uses a data directory, by holding an advisory lock on `<data>/lock` while the process
-//! runs.
+//! runs. The lock file is not deleted, and contains the process id of its last holder.
 //!
-//! A late write of a killed process must not reach a log that its successor has already recovered. So the io_uring
-//! instance through which a shard writes holds a reference to the locked file, and the kernel keeps that instance until
-//! its requests have completed. The lock is thus released only when the process has ended *and* its writes have
-//! completed. If a starting process finds that the holder of the lock is dead, it waits for that release. The lock file
-//! is not deleted, and contains the process id of its last holder.
+//! The kernel may complete a write after its process was killed. Such a late write must not reach a log that the next
+//! process has already recovered. To prevent that, each io_uring instance that writes a log holds a reference to the
+//! locked file. The kernel keeps the instance, and thus the lock, until its writes have completed. If a starting
+//! process finds that the holder of the lock is dead, it waits for the lock to be released.
 //!
 //! Read-only commands take no lock, because a server that starts at the same moment would then fail. They consult the
-//! kernel's list of locks (`/proc/locks`) instead. That list contains only processes of the same namespace, so it does
-//! not show a server in another container.
+//! kernel's list of locks (`/proc/locks`) instead. That list contains only processes of the same PID namespace, so it
+//! does not show a server in another container.
 
 use super::lock_marker::LockMarker;
 use crate::runtime::error::RuntimeError;
@@ -35,21 +34,22 @@ static HELD_COUNT: AtomicUsize = AtomicUsize::new(0);
 /// An exclusive lock on a data directory, held by this process.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    /// A marker file that protects the directory where the lock is unreliable, such as on FUSE. It is declared before
-    /// `file` so that it is deleted before the lock is released. Otherwise this process could delete the marker of the
-    /// next holder.
+    /// A marker file that protects the directory on file systems with unreliable locks, such as FUSE.
+    ///
+    /// This field is declared before `file`, so that the marker is deleted before the lock is released. Otherwise this
+    /// process could delete the marker of the next holder.
     marker: Option<LockMarker>,
     file: Arc<OwnedFd>,
 }
 
 impl DirectoryLock {
     /// Locks the data directory `directory`. If a process that has ended still holds the lock, waits a limited time for
-    /// its I/O to complete.
+    /// that process's I/O to complete.
     ///
     /// # Errors
-    /// Returns `DirectoryLocked` if another process holds the lock, and `LockedElsewhere` if the directory has the
-    /// marker file of a process on another mount. Returns `Lock` if a file operation fails, such as creating the lock
-    /// file.
+    /// * `DirectoryLocked` if another process holds the lock.
+    /// * `LockedElsewhere` if the directory has the marker file of a process on another mount.
+    /// * `Lock` if a file operation fails, such as creating the lock file.
     pub fn acquire(directory: &Path) -> Result<Self, RuntimeError> {
         let failed = |error: Errno| RuntimeError::Lock {
             directory: directory.to_owned(),
@@ -79,7 +79,7 @@ impl DirectoryLock {
     /// Writes the id of this process into the lock file.
     ///
     /// The function overwrites first and truncates afterwards. Truncating first would free the file's block, and a full
-    /// disk might have no new one. If the write still fails for lack of space, that is not an error, because the id is
+    /// disk might not provide a new block. A write that still fails for lack of space is ignored, because the id is
     /// only informational.
     fn write_holder_pid(&self) -> rustix::io::Result<()> {
         let name = format!("{}\n", std::process::id());
@@ -123,15 +123,18 @@ impl DirectoryLock {
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
         if Arc::strong_count(&self.file) > 1 {
-            // A shard that hangs may still write, so leave the marker file in place, as a crash would.
+            // A handle from `share` still exists, so a hung thread may still write. Leave the marker file in place, as
+            // a crash would.
             std::mem::forget(self.marker.take());
         }
         HELD_COUNT.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Polls `holder` while the lock belongs to a dead process, for up to [`LOCK_TIMEOUT`]. Returns `None` if the lock is
-/// free, or else a description of its holder.
+/// Waits while the lock belongs to a dead process, for up to [`LOCK_TIMEOUT`]. The closure returns the id of the
+/// process that holds the lock, or `None` if the lock is free.
+///
+/// Returns `None` if the lock is free in the end, or else a description of its holder.
 fn wait_for_dead_holder<E>(
     mut holder: impl FnMut() -> Result<Option<String>, E>,
 ) -> Result<Option<String>, E> {
@@ -153,12 +156,12 @@ fn wait_for_dead_holder<E>(
     }
 }
 
-/// Returns whether the process with the given id is running.
+/// Returns whether the process with the given id is running. There are three special cases:
 ///
-/// * A process that has ended but was not reaped is still listed in `/proc`, as a zombie or as dead.
+/// * A process that has ended but was not reaped counts as dead, although `/proc` still lists it.
 /// * An id that cannot be parsed counts as running.
-/// * If the id is this process's own but this process holds no lock, the id belongs to a predecessor. In a container,
-///   the server gets the same id after each restart.
+/// * This process's own id counts as dead if this process holds no directory lock. The id then stems from an earlier
+///   process: in a container, the server gets the same id after each restart.
 fn is_alive(process: &str) -> bool {
     match process.parse::<u32>() {
         Ok(number) if number == std::process::id() => {
@@ -170,7 +173,8 @@ fn is_alive(process: &str) -> bool {
     let Ok(line) = fs::read_to_string(format!("/proc/{process}/stat")) else {
         return false;
     };
-    // The state follows the name of the process, which may itself contain parentheses.
+    // The state (`Z` for zombie, `X` for dead) follows the parenthesised name of the process. That name may itself
+    // contain parentheses, so search from the end.
     let state = line.rsplit(')').next().map(str::trim_start);
     !state.is_some_and(|state| state.starts_with(['Z', 'X']))
 }
@@ -187,7 +191,8 @@ fn parse_holder(line: &str, file: &Stat) -> Option<String> {
     let device = (device()?, device()?);
     let inode = parts.next()?.parse::<u64>().ok()?;
     let own = (major(file.st_dev), minor(file.st_dev));
-    // For a file system without a block device, `stat` and `/proc/locks` may report different device numbers.
+    // Major number 0 means a file system without a block device. There, `stat` and `/proc/locks` may report different
+    // device numbers, so compare only the inode.
     let is_own_device = device == own || own.0 == 0;
     let is_match = is_flock && inode == file.st_ino && is_own_device;
     is_match.then(|| process.to_owned())
@@ -226,7 +231,7 @@ mod tests {
         DirectoryLock::acquire(directory.path()).unwrap();
     }
 
-    /// The lock was given up, and a ring still holds on to its file: so may a write that is under way.
+    /// The `DirectoryLock` is dropped, but an io_uring instance still refers to the file, and could still be writing.
     #[test]
     fn a_lock_is_held_as_long_as_a_ring_that_keeps_it() {
         if !has_io_uring() {
@@ -247,7 +252,7 @@ mod tests {
             "{error}"
         );
         drop(ring);
-        // The kernel takes a ring apart when it has time.
+        // The kernel destroys an io_uring instance asynchronously.
         let attempts = LOCK_TIMEOUT.as_millis() / LOCK_POLL_INTERVAL.as_millis();
         let is_free = (0..attempts).any(|_| {
             thread::sleep(LOCK_POLL_INTERVAL);

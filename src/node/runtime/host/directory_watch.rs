@@ -3,15 +3,15 @@
 //! Open files remain usable after they lose their names. Without this check, such a node would continue to write and
 //! acknowledge entries, and all of them would be gone at its next start. So a thread checks these paths once a second:
 //!
-//! ```text
-//!   <data>/lock                    must be the file that this process has locked
-//!   <data>/manifest.a  .b          must exist
-//!   <data>/log-<id>/               must be the same folder as at the start, and its manifests must exist
-//! ```
+//! * `<data>/lock` must be the file that this process has locked.
+//! * Each `<data>/log-<id>/` must be the same folder as at the start.
+//! * The *manifests* (the metadata files `manifest.a` and `manifest.b`) must exist in `<data>` and in each log folder.
 //!
-//! The first missing path ends the watch, and the node stops. Log segments are not checked. If a segment is missing,
-//! the state in memory may be the only copy of its data, so the shard keeps running and writes the data again. Errors
+//! A path that fails its check counts as *missing*. The first missing path ends the watch, and the node stops. Errors
 //! that do not prove that a path is gone, such as I/O errors, are ignored.
+//!
+//! The segment files of the logs are not checked. If a segment is deleted, the state in memory may be the only copy of
+//! its data. The node must then keep running, in order to write the data again.
 
 use margay_engine::storage::manifest;
 use margay_engine::storage::segment::log_directory;
@@ -40,10 +40,11 @@ pub struct DirectoryWatch {
 }
 
 impl DirectoryWatch {
-    /// Starts a thread that watches the data directory `directory`. The checks begin when the function from
-    /// `begin_callback` is called. If a path is missing, the thread calls `on_missing` once with that path, and ends.
+    /// Starts a thread that watches the data directory `directory`. The thread stays idle until the callback that
+    /// `begin_callback` returns is called. If a path is missing, the thread calls `on_missing` once with that path, and
+    /// ends.
     ///
-    /// `lock` is the directory's locked file, and `log_count` is the number of logs (one per shard).
+    /// `lock` is the directory's locked file, and `log_count` is the number of log folders.
     ///
     /// # Errors
     /// Fails if the thread cannot be created.
@@ -71,8 +72,8 @@ impl DirectoryWatch {
         Ok(Self { sender, thread })
     }
 
-    /// Returns a function that makes the checks begin, and that any thread may call. Call it when the files of the
-    /// directory have been created.
+    /// Returns a callback that starts the checks. Any thread may call it, once the files of the directory have been
+    /// created.
     pub fn begin_callback(&self) -> impl FnOnce() + Send + use<> {
         let sender = self.sender.clone();
         move || {
@@ -89,12 +90,12 @@ impl DirectoryWatch {
     }
 }
 
-/// Checks the directory until something is missing, or until the watch is stopped.
+/// Checks the directory until a path is missing, and returns that path. Returns `None` if the watch is stopped first.
 fn watch(expected: &ExpectedFiles, receiver: &Receiver<WatchCommand>) -> Option<PathBuf> {
     let mut is_over = false;
     loop {
-        // Check once more after the request to stop. The node may be stopping because a log could not create a file,
-        // and the missing directory may be the cause.
+        // This check also runs once more after the request to stop. The node may be stopping because it could not
+        // create a file, and a missing directory would explain that failure.
         let missing = expected.missing();
         if missing.is_some() || is_over {
             return missing;
@@ -118,7 +119,8 @@ struct ExpectedFiles {
 }
 
 impl ExpectedFiles {
-    /// Lists the files that a running node needs. The node may already be serving, so some of them may be gone by now.
+    /// Lists the files that a running node needs. Some of them may be gone already. If a log folder is gone, its
+    /// identity cannot be recorded, but the check of its manifests still detects the loss.
     fn find(directory: &Path, lock: &OwnedFd, log_count: u32) -> Self {
         let mut expected = Self {
             unchanged: Vec::new(),
@@ -170,7 +172,7 @@ mod tests {
     use std::fs;
     use tempfile::TempDir;
 
-    /// A directory like a node's, and its lock.
+    /// Creates and locks a data directory with one log.
     fn node() -> (TempDir, DirectoryLock) {
         let directory = tempfile::tempdir().unwrap();
         let lock = DirectoryLock::acquire(directory.path()).unwrap();
@@ -182,7 +184,7 @@ mod tests {
         (directory, lock)
     }
 
-    /// What is missing after `harm`.
+    /// Calls `harm` on a new data directory, and returns the relative path that is then reported as missing.
     fn missing_after(harm: impl FnOnce(&Path)) -> Option<String> {
         let (directory, lock) = node();
         let expected = ExpectedFiles::find(directory.path(), &lock.file().unwrap(), 1);

@@ -13,14 +13,15 @@ use rustix::io::ReadWriteFlags;
 use std::path::Path;
 use std::{io, thread};
 
-/// The number of concurrent writers. Like a shard, each writes to its own file.
+/// The number of concurrent writer threads. Each has its own file, just as each thread of a server has its own log.
 const WRITERS: u64 = 8;
 /// The size of each writer's file.
 const FILE_BYTES: u64 = 4 << 20;
 /// The size of a large write.
 const LARGE_BYTES: usize = 256 << 10;
-/// The initial period that is not counted, because a throttled disk allows a burst at first.
+/// The initial period in which writes are not counted, because a throttled disk allows a burst at first.
 const WARM_UP_NS: u64 = 1_000_000_000;
+/// The period after the warm-up in which writes are counted.
 const COUNTED_SECONDS: u64 = 2;
 
 /// The measured limits of a disk, as values for the settings `disk.iops` and `disk.bandwidth`.
@@ -33,8 +34,8 @@ pub struct DiskLimits {
     pub bytes_per_second: u64,
 }
 
-/// A prepared disk benchmark, which holds its files open. The caller may remove their folder before the benchmark runs,
-/// so that nothing is left behind after Ctrl-C.
+/// A prepared disk benchmark, which holds its files open. The caller may therefore remove their folder before it runs
+/// the benchmark. Then no files are left behind if the user interrupts the run.
 pub struct Measurement(Vec<ProbeFile>);
 
 impl Measurement {
@@ -61,6 +62,7 @@ impl Measurement {
         })
     }
 
+    /// Runs all writers with writes of `bytes` bytes, and returns their combined rate.
     fn writes_per_second(&self, bytes: usize) -> io::Result<u64> {
         let begin_ns = BootClock.now_ns() + WARM_UP_NS;
         thread::scope(|scope| {

@@ -1,18 +1,20 @@
-//! Tests whether the disk of a data directory supports direct I/O, and whether its synchronous writes are really
-//! durable.
+//! Tests whether the disk of a data directory supports direct I/O, and whether its synchronous writes (`O_DSYNC` or an
+//! equivalent) really survive a power failure.
 //!
-//! The probe writes a small file and times the writes. It blocks, so it runs before the shards start. It classifies
-//! durability as follows:
+//! The probe writes a small file, and times both plain and synchronous writes. It blocks, so it runs before the node
+//! starts to serve. It classifies durability as follows:
 //!
-//! * *Proven*: every durable write uses forced unit access (FUA), or the probe observes a cache flush after it. A flush
-//!   counts as observed if, with direct I/O, a synchronous write takes at least 1.5 times as long as a plain write.
-//! * *Reported*: a physical device reports a write-through cache. The kernel then sends no flush that the probe could
+//! * *Proven*: synchronous writes use forced unit access (FUA), or their timing shows a cache flush. The timing shows a
+//!   flush if, with direct I/O, a synchronous write takes at least 1.5 times as long as a plain write. In an array,
+//!   this evidence counts only for the disks to which the kernel sends flushes.
+//! * *Reported*: a physical disk reports a write-through cache. The kernel then sends no flush that the probe could
 //!   observe. This is weaker than a proof, because any user who may write to `/sys` can change the reported value.
-//! * *Unproven*: all other cases. A virtual device that merely reports a write-through cache is unproven, because it
+//! * *Unproven*: all other cases. A virtual disk that merely reports a write-through cache is unproven, because it
 //!   would report the same if its hypervisor never flushed. A file system with a [`Hazard`] is always unproven.
 //!
-//! Each disk of an array is classified separately, and each file system that holds a log is probed. The worst result
-//! counts, because a node that loses any of its logs has lost acknowledged commands.
+//! A node may have several logs on different file systems, and a file system may span several disks. Each disk is
+//! classified separately. The worst result counts, because a node that loses any of its logs has lost acknowledged
+//! commands.
 
 pub(super) mod write_cache;
 
@@ -42,13 +44,15 @@ const FILE_NAME: &str = "probe";
 /// The number of plain writes, and of synchronous writes, that are timed. The median of each is used.
 const TIMED_WRITES: usize = 21;
 
-/// The placeholder for the two medians when the disk is too full to time writes. It never looks like a flush.
+/// The placeholder for the median durations of plain and synchronous writes, if the disk is too full to time them. The
+/// plain write appears far slower, so these values are never mistaken for evidence of a flush.
 const NOT_TIMED: (u64, u64) = (u64::MAX / 2, 0);
 
 /// How certain it is that a synchronous write survives a power failure. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Durability {
-    /// Durable writes bypass the disk's cache with forced unit access, or their timing shows that the cache is flushed.
+    /// Synchronous writes bypass the disk's cache with forced unit access, or their timing shows that the cache is
+    /// flushed.
     Proven,
     /// A physical disk reports a write-through cache, which the probe cannot verify.
     Reported,
@@ -56,14 +60,14 @@ pub enum Durability {
     Unproven,
 }
 
-/// A property of a file system that endangers durability, regardless of the device's reports and the timing of writes.
+/// A property of a file system that endangers durability, whatever the device reports and however long writes take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Hazard {
     /// The file system is stored in memory.
     InMemory,
-    /// The file system is mounted with an option that disables cache flushes. Forced unit access does not make up for
-    /// that, because it covers only writes that change no metadata.
+    /// The file system is mounted with an option that disables cache flushes. Forced unit access is no substitute for
+    /// flushes, because it covers only writes that change no metadata.
     NoFlushes,
 }
 
@@ -97,8 +101,8 @@ pub struct DiskFacts {
     pub device: String,
     /// The write cache of each disk that the device is made of.
     caches: Vec<WriteCache>,
-    /// Whether the disk may be virtual. That is the case if the processor reports a hypervisor, or if there is a block
-    /// device that is not known to be physical.
+    /// Whether the disk may be virtual. This is `true` if the processor reports a hypervisor. It is also `true` if the
+    /// file system has a block device that is not known to be physical.
     pub is_virtual: bool,
     /// The property of the file system that endangers durability, if there is one.
     pub hazard: Option<Hazard>,
@@ -112,10 +116,11 @@ pub struct DiskFacts {
     pub durability: Durability,
 }
 
-/// Calls `probe_one` for a folder on each file system that holds the data directory or one of its logs, and returns the
+/// Calls `probe_one` for one folder on each file system that holds the data directory or one of its logs. Returns the
 /// facts of the least durable file system.
 ///
-/// All logs open their files in the same way. So if any file system needs buffered I/O, the result says so.
+/// The field `buffered_because` is an exception: it is set if any of the file systems needs buffered I/O, because all
+/// logs open their files in the same way.
 ///
 /// # Errors
 /// Returns the first error of `probe_one`.
@@ -140,8 +145,8 @@ pub fn probe_each<E>(
 ///
 /// # Errors
 /// Returns `NoDirectIo` if `wanted` requires direct I/O and it is unavailable. Returns `Directory` if another file
-/// operation fails, for example if the file system accepts no durable writes. A disk that is too full for the probe's
-/// file is not an error.
+/// operation fails, for example if the file system accepts no synchronous writes. A disk that is too full for the
+/// probe's file is not an error.
 pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeError> {
     let failed = |error: Errno| RuntimeError::Directory {
         path: directory.join(FILE_NAME),
@@ -185,16 +190,17 @@ pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeErr
     Ok(facts)
 }
 
-/// Writes a temporary file in the way that a log writes its segment files. Returns the median durations of a plain
-/// write and of a synchronous write, in nanoseconds.
+/// Writes a temporary file in the way that a log writes its files. Returns the median durations of a plain write and of
+/// a synchronous write, in nanoseconds. Returns `NOT_TIMED` if the disk is full.
 fn time_writes(directory: &Path, access: FileAccess) -> Result<(u64, u64), Errno> {
     let path = directory.join(FILE_NAME);
     let timed = ProbeFile::open(&path, OFlags::CREATE, access).and_then(|it| it.time_writes());
     // If the file cannot be removed, the next probe overwrites it.
     let _ = unlinkat(CWD, &path, AtFlags::empty());
     match timed {
-        // A node that stopped because of a full disk must be able to restart on it. So only test whether an existing
-        // file can be opened in this mode. Durability then depends on the device's reports alone.
+        // A full disk is not an error, because a node that stopped on a full disk must be able to restart. In that
+        // case, only test whether the existing lock file can be opened with `access`. Without timings, durability is
+        // classified from the device's reports alone.
         Err(Errno::NOSPC | Errno::DQUOT) => {
             match ProbeFile::open(
                 &directory.join(directory_lock::FILE_NAME),
@@ -233,15 +239,16 @@ impl DiskFacts {
         (self.write_ns, self.synchronous_write_ns) != NOT_TIMED
     }
 
-    /// Returns `false` if the file system has a hazard that loses writes in a power failure. Disabled flushes are
-    /// harmless if no disk has a volatile cache.
+    /// Returns whether the file system is free of hazards that lose writes in a power failure. `NoFlushes` is harmless
+    /// if all disks report a write-through cache.
     pub(crate) fn is_persistent(&self) -> bool {
         let needs_no_flushes = self.caches.iter().all(|it| *it == WriteCache::Through);
         self.hazard
             .is_none_or(|it| it == Hazard::NoFlushes && needs_no_flushes)
     }
 
-    /// Returns a sort key that is greater for a worse file system. If two are equally durable, the slower is worse.
+    /// Returns a sort key that is greater for a less durable file system. Ties are broken by speed: the slower file
+    /// system gets the greater key.
     fn risk(&self) -> impl Ord + use<> {
         (
             self.hazard == Some(Hazard::InMemory),
@@ -258,7 +265,8 @@ impl DiskFacts {
         // synchronous write would be slower even without a flush.
         let flush_is_seen = self.access() == FileAccess::Direct
             && self.synchronous_write_ns >= self.write_ns + self.write_ns / 2;
-        // The flush of one disk slows down a whole array, so timing proves nothing about disks that get no flush.
+        // In an array, the flush of one disk slows down the whole write. The timing then proves nothing about the other
+        // disks, to which the kernel may send no flush.
         let is_single_disk = self.caches.len() == 1;
         let of_disk = |cache: &WriteCache| match cache {
             _ if self.hazard.is_some() => Durability::Unproven,
@@ -289,8 +297,9 @@ impl ProbeFile {
         let mut flags = OFlags::RDWR | OFlags::CLOEXEC | creation;
         flags.set(OFlags::DIRECT, access == FileAccess::Direct);
         let file = openat(CWD, path, flags, Mode::from_raw_mode(0o640))?;
-        // Some file systems accept `O_DIRECT` but buffer the writes, so check the alignment that `statx` reports (zero
-        // means no direct I/O). If it reports nothing, the writes that follow are the test.
+        // Some file systems accept `O_DIRECT` but buffer the writes. To detect that, check the alignment for direct I/O
+        // that `statx` reports. Zero means that direct I/O is unsupported. If `statx` reports no alignment, direct I/O
+        // is assumed to work unless the later writes fail.
         if access == FileAccess::Direct
             && let Ok(found) = statx(&file, c"", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)
             && found.stx_mask & StatxFlags::DIOALIGN.bits() != 0
@@ -331,6 +340,8 @@ impl ProbeFile {
         Ok(BootClock.now_ns() - begin_ns)
     }
 
+    /// Writes `block` at `offset`. The write is synchronous if `flags` is `DSYNC`. With buffered I/O, a following
+    /// `fdatasync` achieves that.
     pub(super) fn write(
         &self,
         block: &Block,

@@ -1,11 +1,12 @@
 //! Disables transparent huge pages for this process.
 //!
-//! The kernel zeroes a whole 2 MiB page when its first byte is touched. On a virtual machine that took 3 to 5 ms,
-//! during which every Raft group of the shard had to wait. Huge pages also waste memory, because a shard makes many
-//! small, short-lived allocations that seldom fill such a page. A node with one group used 83 MiB without huge pages,
-//! and 110 MiB with them.
+//! The kernel zeroes a whole 2 MiB page when its first byte is touched. In a measurement on a virtual machine, this
+//! took 3 to 5 ms, and stalled all Raft groups on the affected thread.
 //!
-//! Huge pages that are requested explicitly, such as those reserved for a process, are not affected.
+//! Huge pages also waste memory, because a server makes many small, short-lived allocations that seldom fill such a
+//! page. A node with one Raft group used 83 MiB without huge pages, and 110 MiB with them.
+//!
+//! Explicitly reserved huge pages are not affected.
 
 use rustix::thread::disable_transparent_huge_pages;
 

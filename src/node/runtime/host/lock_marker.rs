@@ -1,18 +1,22 @@
-//! Backs up the lock of a data directory with a marker file.
+//! Supplements the lock on a data directory with a marker file.
 //!
 //! On some file systems, such as FUSE, a file lock covers only one mount. Two processes could then lock the same
-//! directory through different mounts. So the holder of the lock also creates an empty marker file with one of these
+//! directory through different mounts. So the holder of the lock also creates an empty marker file, with one of two
 //! names:
 //!
-//! ```text
-//!     lock.local                   the holder's lock covers all mounts of the file system
-//!     lock.MACHINE.BOOT.DEVICE     the holder's lock covers only the mount with this machine id, boot id and device
-//! ```
+//! * `lock.local`, if the lock covers all mounts of the file system.
+//! * `lock.MACHINE.BOOT.DEVICE`, if the lock covers only one mount. The machine id, the boot id and the device number
+//!   identify that mount.
 //!
-//! A process takes the lock, creates its marker, and then looks for other markers. If two processes start at once, at
-//! least one sees the other's marker and fails. A marker does not expire, because its process may only be paused. A
-//! starting process ignores only a marker with its own name, and deletes markers from earlier boots of the same
-//! machine.
+//! A process takes the lock, creates its marker, and then fails if it finds another marker. If two processes start at
+//! once, at least one sees the other's marker.
+//!
+//! A marker does not expire, because its process may only be paused. Two kinds of markers are known to be stale, and do
+//! not prevent a start:
+//!
+//! * A marker with the same name as this process's marker is reused. Its creator has ended, or else this process could
+//!   not have taken the lock.
+//! * A marker with the same machine id as this process's marker, but with another boot id, is deleted.
 
 use super::devices::Mount;
 use super::root::HostRoot;
@@ -41,7 +45,7 @@ impl LockMarker {
         };
         let own = own_name(directory);
         let marker = Self(directory.join(&own));
-        // If no file can be created, try a hard link to the lock file, which needs no free inode.
+        // If no file can be created, try a hard link to the lock file `lock`. A link needs no free inode.
         let link = |_| fs::hard_link(directory.join(LOCAL).with_extension(""), &marker.0);
         match File::create(&marker.0).map(drop).or_else(link) {
             Err(error) if own != LOCAL => return Err(failed(error)),
@@ -76,7 +80,7 @@ pub fn is_lock_marker(name: &str) -> bool {
     name == LOCAL || machine_and_boot(name).is_some()
 }
 
-/// Returns the file name of this process's marker.
+/// Returns the file name of this process's marker. A machine id or boot id that cannot be read is left empty.
 ///
 /// The device number identifies the mount. The kernel reuses the number for another mount only when no process has a
 /// file of the first mount open.
@@ -94,6 +98,7 @@ fn own_name(directory: &Path) -> String {
     format!("lock.{machine}.{boot}.{}", device.replace(':', "-"))
 }
 
+/// Parses a name of the form `lock.MACHINE.BOOT.DEVICE`, and returns the two ids. An unknown id is empty.
 fn machine_and_boot(name: &str) -> Option<(&str, &str)> {
     let is_id = |it: &str| [0, ID_DIGITS].contains(&it.len());
     match name.split('.').collect::<Vec<_>>()[..] {
@@ -102,9 +107,10 @@ fn machine_and_boot(name: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// Returns whether the marker `name` is from the same machine as the marker `own`, but from an earlier boot. Returns
-/// `false` if the machine id is unknown, because another boot id could then belong to another virtual machine that
-/// still runs.
+/// Returns whether the marker `name` is from the same machine as the marker `own`, but from an earlier boot.
+///
+/// Returns `false` if any of the ids is unknown. Without a machine id, a different boot id could belong to another
+/// virtual machine that still runs.
 fn is_of_earlier_boot(name: &str, own: &str) -> bool {
     let both = machine_and_boot(name).zip(machine_and_boot(own));
     both.is_some_and(|((machine, boot), (own_machine, own_boot))| {

@@ -1,14 +1,16 @@
 //! Determines how much memory this process may use, and measures how much it uses.
 //!
 //! The kernel enforces its limits on resident memory, but the resident size is a poor measure of use. For example, it
-//! hardly falls when half of a store's keys are deleted, although the allocator can reuse the gaps. So the usage is
-//! estimated as the sum of two amounts:
+//! hardly falls when half of the keys of a key-value store are deleted. The freed allocations leave *holes*, which stay
+//! resident but which the allocator can reuse. So a thread takes periodic samples, and estimates the usage as the sum
+//! of two amounts:
 //!
 //! * The *allocator's count* of the bytes that are allocated now.
-//! * The *overhead*, which is all other resident memory. It is taken from the sample with the highest count so far.
+//! * The *overhead*: the resident size minus the allocator's count. It is measured when the count is at its peak, so
+//!   that holes that appear later are not included.
 //!
-//! The gaps may not suit future allocations, so they count as free only up to a small share of the limit (see
-//! `GAPS_DIVISOR`).
+//! Future allocations may not fit into the holes. So holes count as free memory only up to a small share of the limit
+//! (see `GAPS_DIVISOR`), and count as used beyond that.
 
 pub(super) mod usable;
 
@@ -20,18 +22,18 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-/// Gaps count as free memory up to `1 / GAPS_DIVISOR` of the limit.
+/// Holes count as free memory up to `1 / GAPS_DIVISOR` of the limit.
 const GAPS_DIVISOR: u64 = 25;
-/// The allowance, per thread, for memory that is mapped but untouched, such as stacks and the allocator's margins.
-/// `RLIMIT_DATA` and `RLIMIT_AS` count such memory too.
+/// An estimate, per thread, of the memory that is mapped but untouched, such as most of a stack. `RLIMIT_DATA` and
+/// `RLIMIT_AS` count such memory too, so it is subtracted from them.
 const MAPPED_BYTES_PER_THREAD: u64 = 2 << 20;
-/// The allowance for mapped but untouched memory of the process as a whole.
+/// An estimate of the mapped but untouched memory that does not depend on the number of threads.
 const MAPPED_BYTES: u64 = 16 << 20;
-/// The allocator rounds sizes up, so for some sizes a part of its mapped memory is never touched. To allow for that,
-/// `1 / ROUNDING_DIVISOR` of a resource limit is treated as unusable.
+/// The allocator rounds sizes up, so it maps some memory that is never touched. To allow for that,
+/// `1 / ROUNDING_DIVISOR` of `RLIMIT_DATA` and of `RLIMIT_AS` is treated as unusable.
 const ROUNDING_DIVISOR: u64 = 4;
-/// The assumed maximum growth rate of a node. The next sample is due when the usage could reach 90% of the limit at
-/// this rate.
+/// The fastest growth of memory usage that is assumed. The next sample is due at the time when usage that grows at this
+/// rate would reach 90% of the limit.
 const GROWTH_BYTES_PER_MS_MAX: u64 = 2 << 20;
 /// The shortest time between two samples.
 const PAUSE_MS_MIN: u64 = 10;
@@ -43,13 +45,14 @@ const SAMPLES_PER_LIMIT_READ: u64 = 8;
 
 /// The memory limit of the process. It is zero until `watch` is called.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
-/// The estimated usage minus the allocator's count, as of the last sample.
+/// The estimated usage minus the allocator's count, as of the last sample. `usage` adds it to the current count.
 static UNCOUNTED_BYTES: AtomicI64 = AtomicI64::new(0);
 
-/// The memory that is lost to fragmentation, as estimated in the last sample.
+/// The total size of the holes, as estimated in the last sample.
 static HOLE_BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// The memory that all shards together want to keep free, for example for the timers of their state machines.
+/// The *memory reserve*: the memory that the shards (the node's per-core threads) together want to keep free, for
+/// example for the timers of their state machines.
 static RESERVED_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// Changes one shard's share of the memory reserve from `before_bytes` to `bytes`. Returns the total for all shards.
@@ -70,8 +73,11 @@ pub fn usage() -> Option<MemoryUse> {
     Some(usage.with_holes(HOLE_BYTES.load(Relaxed))).filter(|it| it.limit_bytes > 0)
 }
 
-/// Returns how much memory this process may use. That is the least of the host's usable memory, the limits of the
-/// control groups, and the usable part of `RLIMIT_DATA` and `RLIMIT_AS`. Returns `None` if none of these is known.
+/// Returns how much memory this process may use, or `None` if no limit is known. The result is the least of:
+///
+/// * the host's usable memory;
+/// * the limits of the control groups;
+/// * the usable parts of `RLIMIT_DATA` and `RLIMIT_AS`.
 #[must_use]
 pub fn limit_bytes() -> Option<u64> {
     let root = HostRoot::real();
@@ -135,7 +141,7 @@ pub fn watch(
 struct Gauge {
     /// The highest count of the allocator in any sample so far.
     peak_bytes: u64,
-    /// The resident memory minus the allocator's count, in that sample.
+    /// The resident size minus the allocator's count, in the sample that set `peak_bytes`.
     overhead_bytes: u64,
 }
 
@@ -156,7 +162,8 @@ impl Gauge {
         )
     }
 
-    /// Updates the peak, and returns the estimated usage.
+    /// Updates the peak, and returns the estimated usage. The estimate is at most `resident`, and falls short of it by
+    /// at most `limit / GAPS_DIVISOR`.
     fn used_bytes(&mut self, allocated: u64, resident: u64, limit: u64) -> u64 {
         if allocated >= self.peak_bytes {
             (self.peak_bytes, self.overhead_bytes) =
@@ -167,10 +174,10 @@ impl Gauge {
     }
 }
 
-/// Estimates the bytes lost to fragmentation, from the allocator's count and the resident anonymous memory.
+/// Estimates the total size of the holes, from the allocator's count and the resident anonymous memory.
 ///
-/// Rounding of sizes costs about an eighth even if allocations are densely packed, so that part is not counted. A count
-/// of zero means that the program uses another allocator, and no estimate is possible.
+/// The allocator's rounding of sizes adds about an eighth to `allocated` even without any holes, so that eighth is
+/// subtracted too. If `allocated` is zero, the program uses another allocator, and the result is zero.
 fn hole_bytes(allocated: u64, anonymous: u64) -> u64 {
     match allocated {
         0 => 0,

@@ -1,5 +1,7 @@
-//! Detects which CPU cores this process may use, and pins threads to them. Each shard has its own thread, and helper
-//! threads can be kept off the cores of the shards.
+//! Detects which CPU cores this process may use, and pins threads to them.
+//!
+//! A node's work is divided into *shards*, each with its own thread. These threads can be pinned, and other threads can
+//! be kept off their cores.
 
 use rustix::io::Errno;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -17,8 +19,10 @@ pub enum ShardPlacement {
 }
 
 impl ShardPlacement {
-    /// Pins the calling thread to the core, if there is one. The glommio executor could do this too, but it panics if
-    /// `/sys` has no CPU topology, as in some containers.
+    /// Pins the calling thread to its core. Does nothing for `Anywhere`.
+    ///
+    /// The async executor (glommio) could pin the thread too, but it panics if `/sys` has no CPU topology, as in some
+    /// containers.
     ///
     /// # Errors
     /// Fails if this process may not use the core.
@@ -40,12 +44,13 @@ impl ShardPlacement {
 pub struct HostCores {
     /// The online cores in the affinity mask of the process, in ascending order.
     pub allowed: Vec<usize>,
-    /// The number of allowed cores that the CPU quota of the control group can keep busy. It is at least 1.
+    /// The CPU quota of the control group, as a number of whole cores. It is at least 1, and at most the number of
+    /// allowed cores.
     pub quota: usize,
     /// The isolated cores (`isolcpus`), between which the kernel's scheduler does not move threads.
     pub isolated: Vec<usize>,
-    /// A function that tests whether a thread can be pinned to a core. That can succeed for a core outside the affinity
-    /// mask, such as an isolated core.
+    /// A function that tests whether a thread can be pinned to a core. Pinning can succeed even for a core that is not
+    /// in `allowed`, such as an isolated core.
     pub can_pin: fn(usize) -> bool,
 }
 
@@ -89,14 +94,15 @@ pub fn allowed_cores() -> Vec<usize> {
     }
 }
 
-/// Returns the physical core of a hardware thread, identified by the number of the core's first thread. If the kernel
-/// shows no topology, each thread counts as a separate core.
+/// Returns the physical core that the hardware thread (logical CPU) `thread` belongs to. The result is the lowest
+/// number among that core's hardware threads. If the kernel shows no topology, returns `thread` itself.
 #[must_use]
 pub fn physical_core(thread: usize) -> usize {
     let siblings = read_core_list(&format!("cpu{thread}/topology/thread_siblings_list"));
     siblings.first().copied().unwrap_or(thread)
 }
 
+/// Reads a list of cores from the file `name` below `/sys/devices/system/cpu`. Returns an empty list on failure.
 fn read_core_list(name: &str) -> Vec<usize> {
     let list = fs::read_to_string(format!("/sys/devices/system/cpu/{name}"));
     parse_core_list(list.unwrap_or_default().trim()).unwrap_or_default()
@@ -123,7 +129,8 @@ pub fn parse_core_list(list: &str) -> Option<Vec<usize>> {
     Some(cores)
 }
 
-/// Restricts the calling thread, and the threads that it starts later, to the allowed cores that no shard is pinned to.
+/// Restricts the calling thread to the allowed cores that no shard is pinned to. Threads that it starts later inherit
+/// the restriction.
 pub fn avoid_shard_cores(shards: &[ShardPlacement]) {
     let mut cores = CpuSet::new();
     for core in allowed_cores() {

@@ -1,4 +1,5 @@
-//! Raises and reads the limits on open files and locked memory, and divides the file descriptors among the shards.
+//! Raises and reads the limits on open files and locked memory. Also divides the file descriptors among the *shards*,
+//! the per-core threads of a node. Each shard has its own clients and its own log, which consists of segment files.
 
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{
@@ -41,8 +42,11 @@ pub struct DescriptorShares {
     pub segments_max: usize,
 }
 
-/// Divides the file descriptors between the log segments and the clients of `shard_count` shards. Connections must
-/// never use up the descriptors that files need, because the node stops if a log cannot open a file.
+/// Divides the file descriptors between the log segments and the clients of `shard_count` shards. Each shard first gets
+/// its minimum. Of its spare descriptors, half go to segments (up to `SEGMENTS_MAX`), and the rest to clients (up to
+/// `CLIENTS_MAX`).
+///
+/// Connections must never use up the descriptors that files need, because the node stops if a log cannot open a file.
 ///
 /// # Errors
 /// Returns `TooFewDescriptors` if the limit is below the minimum that the process and its shards need.

@@ -13,7 +13,8 @@ const HEAD_BYTES: u64 = 128;
 #[derive(Debug)]
 pub struct HostRoot(pub(crate) PathBuf);
 
-/// The values of a property of the host, which may differ between cores or devices, or the reason why they are unknown.
+/// The values of a host property, or the reason why they are unknown. A property can have several values, because it
+/// may differ between CPU cores or devices.
 pub type Reading = Result<Vec<String>, String>;
 
 impl HostRoot {
@@ -26,13 +27,14 @@ impl HostRoot {
         self.join(path).exists()
     }
 
+    /// Reads a file as text, without leading and trailing whitespace.
     pub(super) fn text(&self, path: &str) -> Result<String, String> {
         let bytes = fs::read(self.join(path)).map_err(|error| read_error(path, &error))?;
         Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
     }
 
-    /// Reads only the first bytes of a file. This is for files that the kernel would take a long time to generate in
-    /// full.
+    /// Reads at most the first `HEAD_BYTES` bytes of a file. Use it for files that the kernel would take a long time to
+    /// generate in full.
     pub(super) fn head(&self, path: &str) -> Result<String, String> {
         let mut bytes = Vec::new();
         fs::File::open(self.join(path))
@@ -41,11 +43,13 @@ impl HostRoot {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
+    /// Reads a file that contains a single number.
     pub(super) fn number(&self, path: &str) -> Result<u64, String> {
         self.text(path)?.parse().map_err(|_| format_error(path))
     }
 
-    /// Reads a file with a list of numbers such as `0-3,8`. The list may be empty.
+    /// Reads a file with numbers and ranges such as `0-3,8`, and returns each number. An empty file gives an empty
+    /// list.
     pub(super) fn list(&self, path: &str) -> Result<Vec<usize>, String> {
         match self.text(path)?.as_str() {
             "" => Ok(Vec::new()),
@@ -72,8 +76,11 @@ impl HostRoot {
         Ok(names)
     }
 
-    /// Resolves `link`, and returns the nearest folder at or above its target that contains `name`. This finds the disk
-    /// of a partition, or the bus slot of a device, because sysfs nests their folders.
+    /// Resolves the symbolic link `link`, and walks up from its target to the first folder that has an entry `name`.
+    /// Returns the path of that folder.
+    ///
+    /// In sysfs, a partition's folder is inside its disk's folder, and a device's folder is inside that of its bus
+    /// slot. So this function can find the disk or the slot.
     pub(super) fn ancestor_with(&self, link: &str, name: &str) -> Result<String, String> {
         let resolved = |path| fs::canonicalize(self.join(path)).map_err(|it| read_error(path, &it));
         let (top, target) = (resolved("/")?, resolved(link)?);
@@ -83,6 +90,7 @@ impl HostRoot {
         Ok(format!("/{}", found.display()))
     }
 
+    /// Returns the location of the absolute path `path` below this root.
     fn join(&self, path: &str) -> PathBuf {
         self.0.join(path.trim_start_matches('/'))
     }

@@ -1,8 +1,9 @@
-//! Receives SIGTERM and SIGINT as events, so that the process can shut down cleanly and no system call is interrupted.
+//! Receives SIGTERM and SIGINT through a signalfd, so that the process can shut down cleanly and these signals
+//! interrupt no system call.
 //!
-//! The signals are blocked first thing at startup, so that every thread inherits the mask. A signal then stays pending
-//! until it is read from a signalfd, even if it arrives early. The main thread of a server sleeps until a signal
-//! arrives. A subcommand waits for signals with a timeout.
+//! The signals are blocked at the very start of the process, so that later threads inherit the mask. A signal then
+//! stays pending until it is read, even if it arrives early. A server sleeps until a signal arrives, whereas a
+//! command-line tool waits with a timeout.
 
 use crate::runtime::error::RuntimeError;
 use nix::sys::signal::{SigSet, Signal};
@@ -35,8 +36,10 @@ impl Signals {
     }
 
     /// Blocks SIGTERM and SIGINT as `block` does, and also keeps SIGHUP, SIGUSR1 and SIGUSR2 from terminating the
-    /// process. Those signals commonly ask a daemon to reload or to reopen its log, and by default they would kill a
-    /// node before it has handed over its leaderships.
+    /// process.
+    ///
+    /// The last three commonly ask a daemon to reload or to reopen its log. Their default action would kill the node
+    /// before it has transferred its Raft leaderships to other nodes.
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::block`].
@@ -44,8 +47,8 @@ impl Signals {
         let signals = Self::block()?;
         let mut ignored = SigSet::empty();
         for signal in [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2] {
-            // Also install a handler that does nothing. A custom server built on Margay may already have started
-            // threads, which do not inherit the mask.
+            // Blocking is not enough. A program that embeds Margay may already have started threads, in which the
+            // signal stays unblocked. So also install a handler, which only sets an unused flag.
             signal_hook::flag::register(signal as i32, Arc::default()).map_err(signal_error)?;
             ignored.add(signal);
         }
@@ -72,6 +75,7 @@ impl Signals {
         Self::of(&[Signal::SIGHUP])
     }
 
+    /// Blocks `signals` for the calling thread, and opens a signalfd that receives them.
     fn of(signals: &[Signal]) -> Result<Self, RuntimeError> {
         let mut set = SigSet::empty();
         for signal in signals {
@@ -95,8 +99,8 @@ impl Signals {
     /// Returns `Kernel` if a pipe or a thread cannot be created.
     pub fn with_hook(self, hook: impl Fn() + Send + 'static) -> Result<Self, RuntimeError> {
         let (reader, mut writer) = io::pipe().map_err(signal_error)?;
-        // If the relay thread ends, the reader sees the closed pipe as a signal. So the process cannot end up ignoring
-        // signals.
+        // If the relay thread ends, the pipe closes, and the returned receiver takes that for a signal. Otherwise the
+        // process would ignore all later signals.
         let relay = move || {
             let mut signal = [0; SIGNAL_BYTES];
             while retry_on_intr(|| read(&self.descriptor, &mut signal)).is_ok() {

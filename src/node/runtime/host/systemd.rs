@@ -1,14 +1,14 @@
-//! Notifies systemd that the node is ready, that its shards are still running, and that it is stopping.
+//! Notifies systemd that the node is ready, that its shards are still running, and that it is stopping. Each shard is a
+//! thread with its own event loop.
 //!
-//! ```text
-//!   recovering ── all shards serve ──> READY ── each event loop has advanced ──> WATCHDOG (repeated) ──> STOPPING
-//! ```
+//! * `READY` is sent when all shards of this node have recovered. It does not wait for a quorum, so that the nodes of a
+//!   cluster can be started one after another.
+//! * `WATCHDOG` pings follow periodically, as long as every event loop has advanced since the previous ping.
+//! * `STOPPING` is sent when the shutdown begins.
 //!
-//! `READY` refers to this node alone. If it required a quorum, a cluster could not be started one node after another.
-//!
-//! A hanging disk does not block the event loop of a shard, so the watchdog pings continue. That is intended. Even a
-//! killed process could not exit before its writes complete, whereas a running process can hand over its leaderships
-//! and report the problem.
+//! A hanging disk does not block an event loop, so the pings continue. That is intended, because killing the process
+//! would not help: it could not exit before its writes complete. A running process can at least transfer its Raft
+//! leaderships and report the problem.
 
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::loop_counters::LoopCounters;
@@ -46,11 +46,15 @@ pub fn has_journal() -> bool {
     own.is_ok_and(|own| named == Ok(format!("{}:{}", own.st_dev, own.st_ino)))
 }
 
-/// Returns whether this process runs as a systemd service, regardless of its unit's type and of where its log goes.
+/// Returns whether this process runs as a systemd service. Any one of these signs is enough:
 ///
-/// Terminals and their shells inherit systemd's variables. So `SYSTEMD_EXEC_PID` counts only if it names this process
-/// or its parent, which may be a start script. Before version 248, systemd does not set that variable. So
-/// `INVOCATION_ID` counts too, if the parent process is systemd.
+/// * `NOTIFY_SOCKET` is set.
+/// * Standard error goes to the journal.
+/// * `SYSTEMD_EXEC_PID` names this process or its parent, which may be a start script.
+/// * `INVOCATION_ID` is set, and the parent process is systemd. This covers systemd before version 248, which does not
+///   set `SYSTEMD_EXEC_PID`.
+///
+/// The last two variables prove nothing by their presence alone, because terminals and their shells inherit them.
 #[must_use]
 pub fn is_service() -> bool {
     let (own, parent) = (std::process::id(), std::os::unix::process::parent_id());
@@ -79,8 +83,8 @@ pub fn notify_ready(status: &str) {
     notify(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
-/// Sends `states` to the service manager, if there is one. Returns `false` if sending failed. Only the first failure is
-/// logged.
+/// Sends `states` to the service manager, if there is one. Returns `false` if sending failed. Only the first failure in
+/// this process is logged.
 fn notify(states: &[NotifyState<'_>]) -> bool {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let sent = std::env::var_os("NOTIFY_SOCKET").map_or(Ok(()), |name| send(&name, states));
@@ -142,6 +146,8 @@ impl Drop for Notifier {
     }
 }
 
+/// Polls the shards and sends the notifications that are due, until a shard is asked to stop or the `Notifier` is
+/// dropped. Then sends `STOPPING`.
 fn run_notifier(shards: &[Arc<LoopCounters>], ended: &Receiver<()>) {
     let period = sd_notify::watchdog_enabled().map(|time| time / PINGS_PER_TIMEOUT);
     let mut progress = Progress::new(shards, period);
@@ -150,7 +156,7 @@ fn run_notifier(shards: &[Arc<LoopCounters>], ended: &Receiver<()>) {
         let states = progress.poll(BootClock.now_ns());
         let has_readiness = states.iter().any(|it| matches!(it, NotifyState::Ready));
         if !states.is_empty() && !notify(&states) && has_readiness {
-            // Send `READY` again after the next poll, or the manager would wait for it forever.
+            // Sending `READY` failed. Make the next poll produce it again, or the manager would wait for it forever.
             progress.is_ready = false;
         }
         if ended.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
@@ -169,7 +175,8 @@ struct Progress<'a> {
     is_ready: bool,
     /// The status line that was last reported.
     status: String,
-    /// The time of the last ping in nanoseconds, and each shard's count of event loop iterations at that time.
+    /// The time of the last ping in nanoseconds, and each shard's `turns()` (its number of event loop iterations) at
+    /// that time. Sending `READY` counts as the first ping.
     last_ping: (u64, Vec<u64>),
 }
 

@@ -1,11 +1,12 @@
-//! Measures the memory and CPU time that this process uses, and the free space on the file system of its data.
+//! Measures the memory and CPU time that this process uses, and the free space on the file system that holds its data
+//! directory.
 
 use super::memory::resident_bytes;
 use std::fs;
 use std::path::Path;
 
-/// The clock ticks per second in which `/proc` reports CPU time. The value is the same on all architectures that Margay
-/// runs on.
+/// The number of clock ticks per second (`USER_HZ`). `/proc` reports CPU time in these ticks. The value is the same on
+/// all architectures that Margay runs on.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// A sample of the resource usage. A field is `None` if the kernel does not provide its value.
@@ -18,7 +19,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// Takes a sample. This blocks for as long as the file system of `data` does not respond.
+    /// Takes a sample. `data` is the data directory. The call blocks while its file system does not respond.
     pub(crate) fn read(data: &Path) -> Self {
         let disk = rustix::fs::statvfs(data).ok();
         let disk = disk.as_ref().filter(|it| it.f_blocks > 0);
@@ -33,8 +34,8 @@ impl Usage {
 
 fn cpu_seconds() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The program's name, in parentheses, may contain spaces. User and system time are the 12th and 13th words after
-    // it.
+    // The program's name is in parentheses and may contain spaces, so count words from the last `)`. The 12th word is
+    // the user time, and the 13th is the system time.
     let (_, rest) = stat.rsplit_once(')')?;
     let times = rest.split_whitespace().skip(11).take(2);
     let ticks: Option<f64> = times.map(|field| field.parse::<f64>().ok()).sum();

@@ -1,25 +1,23 @@
-//! The pool of receive buffers that all sockets of a core (the thread of a shard) share.
+//! The pool of receive buffers that all sockets of a shard share. A shard is one thread with its own event loop.
 //!
-//! Sockets have no receive buffers of their own, so thousands of idle connections need no buffer memory. With io_uring,
-//! the buffers are registered as a *provided buffer ring*, from which the kernel takes a buffer when bytes arrive. The
-//! core reads the bytes in place, and returns the buffer immediately. `PlainBuffers` is the equivalent for epoll.
+//! Sockets have no receive buffers of their own, so thousands of idle connections need no buffer memory. The shard
+//! reads received bytes in place, and returns the buffer immediately. There are two implementations:
 //!
-//! ```text
-//!     entries   [addr len id][addr len id] ...      shared with the kernel; advancing the tail offers a buffer
-//!                    |             |
-//!     memory    [ buffer 0 ][ buffer 1 ] ...        one allocation, page aligned
-//! ```
+//! * `ReceiveBuffers` is for io_uring. It is registered as a *provided buffer ring*. Each entry of that ring describes
+//!   one buffer, and advancing the ring's tail *offers* the buffer to the kernel. When bytes arrive, the kernel fills
+//!   an offered buffer.
+//! * `PlainBuffers` is for epoll. The shard fills these buffers itself.
 //!
-//! Invariants:
-//! * Each buffer is either offered to the kernel, which may write to it, or lent to the core as a [`ReceivedBuffer`].
-//! * The memory stays allocated as long as the kernel may write to it. If a `Ring` is dropped while requests are still
-//!   in flight, it leaks the buffers.
+//! Invariants of `ReceiveBuffers`:
+//! * Each buffer is either offered to the kernel, which may write to it, or lent to the shard as a [`ReceivedBuffer`].
+//! * The memory stays allocated as long as the kernel may write to it. To ensure that, the shard's I/O driver (`Ring`)
+//!   leaks the buffers if it is dropped while requests are in flight.
 
 use io_uring::types::BufRingEntry;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// A unit of aligned memory. The kernel requires the ring's entries to be aligned to its page size, which is 4, 16 or
-/// 64 KiB.
+/// A 64 KiB block of memory that is aligned to its size. The ring's array of entries must start at a page boundary, and
+/// the kernel's page size is 4, 16 or 64 KiB.
 #[repr(C, align(65536))]
 #[derive(Clone)]
 struct Page([u8; Page::SIZE]);
@@ -47,6 +45,7 @@ impl ReceiveBufferSizes {
         buffer_bytes: 16 << 10,
     };
 
+    /// Panics if the count or the size is invalid.
     fn check(self) {
         assert!(
             self.count.is_power_of_two() && self.count <= 1 << 15,
@@ -57,8 +56,8 @@ impl ReceiveBufferSizes {
     }
 }
 
-/// A buffer that the kernel has filled and the core has not returned yet. It is neither `Clone` nor `Copy`, so only its
-/// holder can read the buffer.
+/// A handle to a buffer that holds received bytes, and that the shard has not returned yet. The handle is neither
+/// `Clone` nor `Copy`, so only its holder can read the buffer.
 #[derive(Debug)]
 pub(crate) struct ReceivedBuffer {
     id: u16,
@@ -73,7 +72,7 @@ pub(crate) struct ReceiveBuffers {
     /// The buffers, one after another in the order of their ids.
     memory: Box<[Page]>,
     sizes: ReceiveBufferSizes,
-    /// The number of buffers offered so far. It wraps around.
+    /// The ring's tail, which is the total number of offers so far, modulo 2^16.
     tail: u16,
 }
 
@@ -104,7 +103,7 @@ impl ReceiveBuffers {
         self.sizes.count
     }
 
-    /// Returns the handle through which the core reads buffer `id`. Called after a completion has reported that the
+    /// Returns the handle through which the shard reads buffer `id`. Called after a completion has reported that the
     /// kernel wrote `bytes` bytes to that buffer.
     pub(crate) fn lend(&self, id: u16, bytes: u32) -> ReceivedBuffer {
         assert!(
@@ -123,8 +122,8 @@ impl ReceiveBuffers {
     pub(crate) fn bytes(&self, buffer: &ReceivedBuffer) -> &[u8] {
         let offset = usize::from(buffer.id) * self.sizes.buffer_bytes as usize;
         // SAFETY: `lend` checked that the buffer lies inside `memory`. The kernel does not write to the buffer until
-        // `give_back` offers it again. `give_back` consumes the only `ReceivedBuffer`, which is impossible during this
-        // borrow.
+        // `give_back` offers it again. `give_back` takes `&mut self`, so it cannot be called while the slice is
+        // borrowed.
         unsafe {
             std::slice::from_raw_parts(
                 self.memory.as_ptr().cast::<u8>().add(offset),
@@ -138,6 +137,7 @@ impl ReceiveBuffers {
         self.offer(buffer.id);
     }
 
+    /// Describes buffer `id` in the next entry of the ring, and advances the tail so that the kernel sees the entry.
     fn offer(&mut self, id: u16) {
         let offset = usize::from(id) * self.sizes.buffer_bytes as usize;
         let index = usize::from(self.tail & (self.sizes.count - 1));
@@ -158,7 +158,7 @@ impl ReceiveBuffers {
     }
 }
 
-/// The receive buffers of a core that uses epoll. The core fills them itself, by calling `recv`.
+/// The receive buffers of a shard that uses epoll. The shard fills them itself, by calling `recv`.
 pub(super) struct PlainBuffers {
     buffers: Vec<Vec<u8>>,
     /// The ids of the free buffers. This is a stack, because the most recently used buffer may still be in the CPU
@@ -179,12 +179,13 @@ impl PlainBuffers {
         self.free.len()
     }
 
-    /// Returns the free buffer that the next call of `lend` will take, so that the caller can fill it first.
+    /// Returns the next free buffer for the caller to fill. The buffer stays in the free list until `lend` is called.
     pub(super) fn next_free(&mut self) -> Option<&mut [u8]> {
         Some(&mut self.buffers[usize::from(*self.free.last()?)])
     }
 
-    /// Takes the buffer that `next_free` returned, after the caller has put `filled_bytes` bytes into it.
+    /// Removes the buffer that `next_free` returned from the free list, and returns a handle to it. The caller has put
+    /// `filled_bytes` bytes into the buffer.
     pub(super) fn lend(&mut self, filled_bytes: usize) -> ReceivedBuffer {
         ReceivedBuffer {
             id: self.free.pop().expect("one was filled"),
@@ -205,7 +206,7 @@ impl PlainBuffers {
 mod tests {
     use super::*;
 
-    /// Tests run on the allocator of the system, which aligns no more than it is asked to.
+    /// Tests use the system allocator, so a missing alignment is not hidden by an allocator that over-aligns.
     #[test]
     fn entries_are_aligned_for_kernels_with_pages_of_64_kib() {
         let all = [1, 2, 256, 4096].map(|count| {

@@ -1,13 +1,14 @@
-//! Runs socket operations and timers with epoll, for a shard that does not use io_uring.
+//! Runs socket operations and timers with epoll, for a shard (an event loop thread) that does not use io_uring.
 //!
-//! The event loop expects a completion for each operation, but epoll only reports readiness. So this driver makes the
-//! non-blocking system call itself whenever epoll reports the descriptor as ready, and queues the result as an
-//! `Outcome`. Sends and accepts are also attempted immediately, without waiting for epoll.
+//! The event loop expects a result for each operation, but epoll only reports readiness. So this driver makes the
+//! non-blocking system call itself, which is called an *attempt*. An operation goes through these steps:
 //!
-//! ```text
-//!     submitted ── attempt ──> outcomes <── attempt ── ready <── epoll <── waiters, by descriptor
-//!                     └──────────────────── would block ──────────────────────^
-//! ```
+//! 1. `submit` queues it in `submitted`.
+//! 2. The next call of `enter` attempts a send or an accept immediately. If that would block, the operation goes to
+//!    `waiters`. Other operations on descriptors go there directly.
+//! 3. When epoll reports the descriptor as ready, the operation is queued in `ready`, and is attempted.
+//! 4. The result is queued in `outcomes`. A receive or a watch can have many results, so it stays in `waiters` until
+//!    its last result.
 //!
 //! Sockets are registered as level-triggered. So the kernel remembers which sockets still have unread bytes, and
 //! reports them in round-robin order.
@@ -15,8 +16,8 @@
 //! Invariants:
 //! * Bytes are received only in `enter`. The event loop reads the clock after that call, so all bytes that it handles
 //!   in one iteration arrived before the timestamp of that iteration.
-//! * A socket is registered with epoll only while an operation waits for it. So a socket is never closed, or handed to
-//!   another shard, while it is registered.
+//! * A socket is registered with epoll only while an operation waits for it. The operation holds a reference to the
+//!   socket, so a registered socket cannot be closed or handed to another shard.
 
 use super::buffers::{PlainBuffers, ReceiveBufferSizes};
 use super::operation::{Operation, OperationOutput, Outcome, SendPart, Wait};
@@ -45,8 +46,7 @@ pub(super) struct Epoll {
     events: Vec<Event>,
     /// Operations that have not been attempted yet.
     submitted: VecDeque<Key>,
-    /// The operations that wait for each descriptor, each with the event that it needs. The key is the descriptor's
-    /// number.
+    /// Maps the number of a descriptor to the operations that wait for it, and to the event that each operation needs.
     waiters: BTreeMap<u64, Vec<(Key, EventFlags)>>,
     /// Operations to attempt in the current call of `enter`.
     ready: VecDeque<Key>,
@@ -84,6 +84,9 @@ impl Epoll {
     }
 
     /// Begins the submitted operations, polls epoll, and attempts the operations that are ready. Queues their outcomes.
+    /// `started` is the caller's table of all operations in flight.
+    ///
+    /// This is the counterpart of `io_uring_enter`.
     pub(super) fn enter(
         &mut self,
         started: &Slots<StartedOperation>,
@@ -92,16 +95,16 @@ impl Epoll {
         while let Some(key) = self.submitted.pop_front() {
             self.begin(started, key);
         }
-        // Poll only if there is a free buffer for every socket that could be reported. A reported socket that gets no
-        // buffer would lose its position in the round-robin order.
+        // Poll only if there is a free buffer for every socket that epoll could report. epoll moves a reported socket
+        // to the end of its round-robin order, even if no buffer was free to read the socket.
         if self.buffers.free_count() >= self.events.capacity() {
             self.poll(wait)?;
         }
         while let Some(key) = self.ready.pop_front() {
             self.attempt(key, operation_of(started, key));
         }
-        // Report expired timers after the sockets. A process that was suspended then sees the messages from other nodes
-        // before it handles its periodic timer.
+        // Report expired timers after the sockets. If the process was suspended, it then handles the waiting messages
+        // of other nodes before it checks its timeouts.
         while let Some(key) = self.pauses.take_ended() {
             self.outcomes
                 .push_back(Outcome::last(key, Err(Errno::TIME)));
@@ -204,8 +207,8 @@ impl Epoll {
         has_ended
     }
 
-    /// Receives into one free buffer. If that fills the buffer, more bytes may be waiting, so the operation is queued
-    /// in `ready` again. Returns `EAGAIN` if no buffer is free.
+    /// Receives into one free buffer. If the buffer becomes full, more bytes may be waiting, so the operation is queued
+    /// in `ready` again. Returns `EAGAIN` if the socket has no bytes, or if no buffer is free.
     fn receive(&mut self, key: Key, socket: &OwnedFd) -> Result<Outcome, Errno> {
         let buffer = self.buffers.next_free().ok_or(Errno::AGAIN)?;
         let buffer_bytes = buffer.len();
@@ -224,7 +227,7 @@ impl Epoll {
         })
     }
 
-    /// Adds the operation to the waiters of its descriptor. Does not block.
+    /// Adds the operation to the waiters of its descriptor, and registers the awaited event with epoll.
     fn add_waiter(&mut self, key: Key, operation: &Operation) -> Result<(), Errno> {
         let (descriptor, wanted) = awaited_event(operation).expect("it waits for a descriptor");
         let number = fd_number(descriptor);
@@ -339,6 +342,7 @@ fn update_interest(
     }
 }
 
+/// Sends the concatenation of `parts` without blocking, and skips its first `sent_bytes` bytes.
 fn send(socket: &OwnedFd, parts: &[SendPart], sent_bytes: usize) -> Result<usize, Errno> {
     let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
     if let [only] = parts {
@@ -350,8 +354,8 @@ fn send(socket: &OwnedFd, parts: &[SendPart], sent_bytes: usize) -> Result<usize
     net::sendmsg(socket, rest, &mut SendAncillaryBuffer::default(), flags)
 }
 
-/// The pending timers (`Operation::Pause`), ordered by deadline. They share a timerfd, because before Linux 5.11 the
-/// timeout of epoll has only millisecond resolution.
+/// The pending timers (`Operation::Pause`), ordered by deadline. One timerfd wakes epoll at the earliest deadline. The
+/// timeout of `epoll_wait` is not used, because before Linux 5.11 it has only millisecond resolution.
 struct Pauses {
     /// The deadline and the key of each operation.
     ends_ns: BTreeSet<(u64, Key)>,
@@ -374,6 +378,7 @@ impl Pauses {
         self.ends_ns.insert((end_ns, key));
     }
 
+    /// Removes the timer of operation `key`, and returns whether there was one.
     fn remove(&mut self, key: Key) -> bool {
         self.ends_ns
             .extract_if(.., |(_, it)| *it == key)

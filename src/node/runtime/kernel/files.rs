@@ -1,4 +1,4 @@
-//! Runs a shard's file operations as blocking system calls on worker threads.
+//! Runs the file operations of a shard (an event loop thread) as blocking system calls on worker threads.
 //!
 //! This is needed if the shard does not use io_uring, or if its files go through the page cache. Durable log writes
 //! have their own threads. All other operations are called *cold*, and share a second pool.
@@ -9,10 +9,10 @@
 //! ```
 //!
 //! Invariants:
-//! * The shard keeps ownership of an operation. A worker only borrows its descriptor and its buffer, until the worker
-//!   has queued the outcome.
+//! * The shard keeps ownership of an operation. A worker borrows the operation's descriptor and buffer until the
+//!   outcome is queued.
 //! * A durable write never waits in a queue behind cold operations.
-//! * Each worker keeps the lock on the data directory alive. So a delayed write cannot reach a log that another process
+//! * The data directory stays locked while any worker runs. So a delayed write cannot reach a log that another process
 //!   has opened in the meantime.
 
 use super::operation::{DIRECTORY_MODE, FILE_MODE, Operation, OperationOutput, Outcome};
@@ -41,8 +41,8 @@ pub(crate) struct FileOptions {
     pub(crate) writes_max: usize,
     /// The descriptor that holds the lock on the data directory.
     pub(crate) directory_lock: Option<Arc<OwnedFd>>,
-    /// A function that each worker calls when it starts. A new thread inherits the shard's CPU affinity, and this
-    /// function lets it run on the other CPUs of the process too.
+    /// Resets the CPU affinity of the calling thread. Each worker calls it first, because a new thread inherits the
+    /// shard's affinity, and should be able to use the other CPUs of the process too.
     pub(crate) unpin: fn(),
 }
 
@@ -53,6 +53,7 @@ pub(super) struct FileThreads {
     access: FileAccess,
 }
 
+/// The state that the shard shares with its workers.
 struct Shared {
     durable: Queue,
     cold: Queue,
@@ -92,6 +93,7 @@ impl FileThreads {
         Ok(this)
     }
 
+    /// Starts one worker. `queue` selects the queue from which the worker takes its calls.
     fn spawn(&mut self, name: &str, unpin: fn(), queue: fn(&Shared) -> &Queue) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
         let builder = thread::Builder::new().name(name.to_owned());
@@ -99,7 +101,8 @@ impl FileThreads {
             unpin();
             while let Some(call) = queue(&shared).take() {
                 shared.outcomes.push(call());
-                // The eventfd is never read, but its 64-bit counter does not overflow in practice.
+                // Wake the shard. Nothing reads or resets the eventfd, but its 64-bit counter does not overflow in
+                // practice.
                 let _ = rustix::io::write(&shared.wake_fd, &1_u64.to_ne_bytes());
             }
         })?;
@@ -178,15 +181,18 @@ impl Queue {
     }
 }
 
-/// Returns the closure that performs a file operation. The closure may borrow the operation's descriptor and heap
-/// buffer, but not the `Operation` value itself, which moves when the table in `Ring` grows.
+/// Returns the closure that performs a file operation.
+///
+/// The closure borrows only the operation's descriptor and heap buffer. It must not borrow the `Operation` value
+/// itself, because the caller keeps operations in a growable table, where they can move.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others are not about files"
 )]
 fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Call<'a> {
     let borrowed = |file: &'a OwnedFd| File(file.as_fd(), access);
-    // These build the outcome: `moved` from a byte count, `done` from `()`, and `made` from an output.
+    // Three ways to build the outcome: `moved` takes a byte count, `done` takes `()`, and `made` takes an
+    // `OperationOutput`.
     let moved = move |result| Outcome::last(key, result);
     let done = move |result: Result<(), Errno>| moved(result.map(|()| 0));
     let made = move |result| match result {
@@ -265,21 +271,24 @@ fn open(path: &CStr, flags: i32) -> Result<OwnedFd, Errno> {
         // Disable readahead. `File::evict` drops only the range that was read or written, so pages that were read ahead
         // would stay in the page cache.
         let _ = fs::fadvise(&file, 0, None, Advice::Random);
-        // Drop the whole file from the page cache once. Another reader may have cached it in large folios, and evicting
-        // a small range does not drop a folio that extends beyond the range.
+        // Drop the whole file from the page cache now. Another program may have cached it in large folios (groups of
+        // pages). Later evictions of small ranges would not drop those.
         File(file.as_fd(), FileAccess::Buffered).evict(0, 0);
     }
     Ok(file)
 }
 
-/// An open file with blocking methods. A failed sync is never retried: the kernel marks the affected pages as clean, so
-/// a retry could succeed although the data was lost.
+/// A borrowed file descriptor, and whether it uses direct or buffered I/O. All methods block.
+///
+/// A failed sync is never retried. The kernel marks the affected pages as clean, so a retry could succeed although the
+/// data was lost.
 #[derive(Clone, Copy)]
 struct File<'a>(BorrowedFd<'a>, FileAccess);
 
 impl File<'_> {
+    /// Writes `bytes`, and makes them durable before returning. Returns the number of bytes written.
     fn write_durable(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
-        // A mutant is a deliberate bug, which tests switch on to check that they notice it.
+        // Tests can switch on this deliberate bug (a *mutant*), to check that they detect a missing sync.
         if mutant::is(Mutant::SyncLeftOut) {
             return self.write_all(offset_bytes, bytes);
         }
@@ -293,14 +302,15 @@ impl File<'_> {
         Ok(count)
     }
 
-    /// Writes without syncing. With buffered I/O, it then evicts the written pages, which starts their writeback. So
-    /// the disk I/O is spread over the writes, and is not all left to the final sync.
+    /// Writes without syncing. With buffered I/O, also evicts the written pages, which starts their writeback early and
+    /// leaves less work for the final sync.
     fn write(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
         let count = self.write_all(offset_bytes, bytes)?;
         self.evict(offset_bytes, count);
         Ok(count)
     }
 
+    /// Writes `bytes`, and returns the number written. That can be less than all of them: see `transfer_all`.
     fn write_all(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
         self.transfer_all(bytes.len(), |at| {
             pwrite(self.0, &bytes[at..], offset_bytes + at as u64)
@@ -308,7 +318,7 @@ impl File<'_> {
     }
 
     /// Reads from the file. Cached pages are evicted first, because recovery and the checks for disk damage must see
-    /// the bytes that are on the disk.
+    /// the bytes that are on the disk. The pages are evicted again afterwards, to save memory.
     fn read(self, offset_bytes: u64, bytes: &mut [u8]) -> Result<usize, Errno> {
         self.evict(offset_bytes, bytes.len());
         let read = self.transfer_all(bytes.len(), |at| {
@@ -318,8 +328,10 @@ impl File<'_> {
         read
     }
 
-    /// Calls `transfer` with the number of bytes done so far, until all bytes are done or it returns 0. With direct
-    /// I/O, a short transfer is not continued, because the remainder may be unaligned.
+    /// Repeats a read or a write until `size_bytes` bytes are transferred, or until a call transfers nothing. Returns
+    /// the total. `transfer` receives the number of bytes transferred so far.
+    ///
+    /// With direct I/O, a short transfer is not continued, because the remainder may be unaligned.
     fn transfer_all(
         self,
         size_bytes: usize,
@@ -335,6 +347,7 @@ impl File<'_> {
         }
     }
 
+    /// Syncs the file, and then evicts all of it from the page cache.
     fn sync(self) -> Result<(), Errno> {
         fs::fsync(self.0).inspect(|()| self.evict(0, 0))
     }
@@ -353,7 +366,7 @@ impl File<'_> {
     }
 
     /// Advises the kernel to drop a range of a buffered file from the page cache, because cached pages count towards
-    /// the memory of the cgroup. A size of 0 means up to the end of the file.
+    /// the memory of the cgroup. A size of 0 means up to the end of the file. Does nothing with direct I/O.
     fn evict(self, offset_bytes: u64, size_bytes: usize) {
         if self.1 == FileAccess::Buffered {
             let size_bytes = NonZeroU64::new(size_bytes as u64);

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// `net.core.somaxconn`.
 const BACKLOG: i32 = 8192;
 
-/// Binds `address` and listens on it. With port 0, the kernel chooses the port.
+/// Calls [`listen`], and converts its error to a `RuntimeError`. With port 0, the kernel chooses the port.
 ///
 /// # Errors
 /// Returns `PortInUse` if a process already listens on the address, or on the wildcard address with the same port.
@@ -55,6 +55,8 @@ pub fn is_taken(address: SocketAddr) -> bool {
     bind_socket(address).is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)
 }
 
+/// Creates a socket and binds it to `address`, without listening. For `[::]`, falls back to IPv4 if no IPv6 socket can
+/// be created.
 fn bind_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     let takes_both = address.ip() == Ipv6Addr::UNSPECIFIED;
     let socket = match new_socket(address) {
@@ -81,7 +83,8 @@ pub(crate) fn local_address(socket: &OwnedFd) -> io::Result<SocketAddr> {
     SocketAddr::try_from(address).map_err(io::Error::from)
 }
 
-/// Returns the remote address of a connection, or `None` if the kernel does not report one.
+/// Returns the remote address of a connection, or `None` if the kernel does not report one. An IPv4-mapped IPv6 address
+/// is converted to IPv4.
 pub(crate) fn remote_address(socket: &OwnedFd) -> Option<SocketAddr> {
     rustix::net::getpeername(socket)
         .ok()
@@ -109,9 +112,9 @@ pub(crate) fn set_connection_options(socket: &OwnedFd) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns whether `error` means that the remote host disappeared without closing the connection.
+/// Returns whether `error`, on an established connection, means that the remote host disappeared without closing it.
 ///
-/// Such a connection ends with a timeout. But if a router or firewall rejected packets before the timeout, the kernel
+/// The kernel usually reports a timeout. But if a router or firewall rejected packets before the timeout, the kernel
 /// reports that rejection instead, so several other error kinds count too.
 pub(crate) fn is_vanished(error: &io::Error) -> bool {
     matches!(
@@ -159,7 +162,7 @@ mod tests {
         SocketAddr::from((ip, 0))
     }
 
-    /// A port in use must be refused by name, whoever holds it and by whichever address.
+    /// The error must be `PortInUse` and name the port, even if one of the two addresses is the wildcard.
     #[test]
     fn a_port_in_use_is_refused_on_the_same_and_on_the_wildcard_address() {
         for (first, second) in [

@@ -1,8 +1,8 @@
-//! Performs the asynchronous socket, file and timer operations of a shard on Linux.
+//! Performs the asynchronous socket, file and timer operations of a shard (an event loop thread) on Linux.
 //!
-//! The event loop starts an `Operation` in its `Ring`. The ring passes the operation to io_uring (`uring`), to epoll
-//! (`epoll`) or to worker threads (`files`). The final completion returns the operation, including the memory that it
-//! owns.
+//! The event loop passes each `Operation` to its `Ring`. Despite its name, `Ring` is a front end for three drivers:
+//! io_uring (`uring`), epoll (`epoll`) and worker threads (`files`). An operation owns its memory, and is returned to
+//! the event loop with its final completion.
 //!
 //! ```text
 //!     Operation ──> Ring ──> uring, epoll or files ──> Linux ──> Completion

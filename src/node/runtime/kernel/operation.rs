@@ -1,8 +1,8 @@
-//! Defines the asynchronous operations that a shard can start, and their results.
+//! Defines the asynchronous operations that a shard (an event loop thread) can start, and their results.
 //!
 //! The kernel accesses an operation's memory until the operation completes. So each operation owns its buffers and
-//! descriptors, and `Ring` owns the operation until the completion. Dropping a future or closing a connection therefore
-//! cannot free memory that the kernel is still using.
+//! descriptors, and the shard's I/O interface, `Ring`, owns the operation until then. Dropping a future or closing a
+//! connection therefore cannot free memory that the kernel is still using.
 
 use super::buffers::ReceivedBuffer;
 use crate::runtime::slots::Key;
@@ -23,7 +23,8 @@ pub(super) const DIRECTORY_MODE: libc::mode_t = 0o750;
 /// they have completed.
 pub(crate) type Descriptor = Rc<OwnedFd>;
 
-/// The reason for which an operation was started. It is returned with each completion, and selects the handler.
+/// The reason for which an operation was started. Each completion carries the purpose, so that the event loop can
+/// choose the handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Accepting a connection on the listening socket.
@@ -36,8 +37,8 @@ pub(crate) enum Purpose {
     Connect(Key),
     /// A durable write of the log.
     Write(WriteToken),
-    /// An operation that a background task (a *cold* task) waits for. The key identifies the wait in the table of
-    /// `ColdIo`.
+    /// An operation of a background task. *Cold* means off the hot path. The key identifies the task's entry in
+    /// `ColdIo`, which delivers the result.
     Cold(Key),
     /// Watching the eventfd through which other threads signal new messages in the shard's mailbox.
     Wake,
@@ -71,8 +72,8 @@ impl SendPart {
 pub(crate) enum Operation {
     /// Accepts one connection. Several of these operations are in flight at once.
     ///
-    /// A multishot accept is not used. The kernel would accept connections without limit, and use up the descriptors
-    /// that are reserved for files.
+    /// io_uring's multishot accept is not used, because it has no limit. Accepted connections could use up the
+    /// descriptors that are reserved for files.
     Accept { listener: Descriptor },
     /// Receives into the shard's shared receive buffers. Completes many times, until the other side stops sending or an
     /// error occurs. io_uring may also end the operation early, for example if no buffer is free.
@@ -133,8 +134,8 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    /// Returns whether the operation might not complete by itself, so that a stopping shard must cancel it. File
-    /// operations are left to complete: they end by themselves, and a write must not be left half done.
+    /// Returns whether this is a socket operation, a timer or a watch. A stopping shard must cancel those, because they
+    /// might never complete. It lets file operations complete, so that no write is left half done.
     pub(crate) fn can_wait_forever(&self) -> bool {
         match self {
             Self::Accept { .. }
@@ -162,8 +163,8 @@ impl Operation {
         !self.can_wait_forever() && !matches!(self, Self::Cancel { .. })
     }
 
-    /// Returns whether this is a file operation that can safely be repeated after a transient error. A sync cannot:
-    /// after a failed sync, a second one may succeed although data was lost.
+    /// Returns whether this is a file operation that can safely be repeated after a transient error. `Sync` is
+    /// excluded, because a second sync may succeed although the first one lost data.
     pub(crate) fn is_retryable(&self) -> bool {
         self.is_on_file() && !matches!(self, Self::Sync { .. })
     }

@@ -1,11 +1,12 @@
 //! Sets the scheduling policy of threads that run long computations, such as encoding a checkpoint.
 //!
-//! These threads get a fair share of a busy CPU. If they ran only when the CPU is idle, a log could grow faster than
-//! its checkpoint is written. So the policy does not limit their CPU usage. A checkpoint is encoded in pieces, and the
-//! pauses between the pieces provide that limit.
+//! The policy is `SCHED_BATCH`, which gives these threads a fair share of a busy CPU. With `SCHED_IDLE`, a log could
+//! grow faster than its checkpoint is written. The CPU usage of a checkpoint is limited in another way: the encoder
+//! pauses between pieces of work.
 
-/// Gives the calling thread the policy `SCHED_BATCH`. The thread keeps its full scheduling weight, but does not preempt
-/// a shard when it wakes up. If the kernel forbids the change, the thread keeps its current policy.
+/// Gives the calling thread the policy `SCHED_BATCH`. The thread keeps its full scheduling weight, but on waking up it
+/// does not preempt other threads, such as an event loop. If the kernel forbids the change, the thread keeps its
+/// current policy.
 pub(crate) fn run_as_batch() {
     // SAFETY: `sched_param` contains only integers, so all zeroes is a valid value. Zero is also the only priority that
     // this policy allows. The kernel only reads the structure.
@@ -21,7 +22,7 @@ mod tests {
 
     #[test]
     fn only_the_calling_thread_is_changed_and_it_keeps_its_weight() {
-        // SAFETY: it takes no memory.
+        // SAFETY: `sched_getscheduler` takes no pointers.
         let policy = || unsafe { libc::sched_getscheduler(0) };
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let before = policy();

@@ -1,8 +1,8 @@
-//! Translates an `Operation` into a *request*, which is an entry for the submission queue of io_uring.
+//! Translates an `Operation` into an io_uring request, that is, an entry of the submission queue (`squeue::Entry`).
 //!
 //! A request contains raw pointers to the buffers that the operation owns. Some requests also point to an argument
-//! structure, such as a `msghdr`, which is stored in a [`Scratch`]. Both must stay at the same address until the
-//! request has completed. `Ring` guarantees that.
+//! structure, such as a `msghdr`, which is stored in a [`Scratch`]. The buffers and the structure must not move until
+//! the request has completed. `Ring`, which owns the operations in flight, guarantees that.
 
 use super::address::RawAddress;
 use super::operation::{DIRECTORY_MODE, Descriptor, FILE_MODE, Operation, Purpose, SendPart};
@@ -36,7 +36,8 @@ impl StartedOperation {
     }
 }
 
-/// The argument structure to which a request points, in addition to the buffers of its operation.
+/// A C structure that a request passes to the kernel by pointer: the header of `sendmsg`, the address for `connect`,
+/// the output of `statx`, or the duration of a timer.
 pub(crate) enum Scratch {
     Message {
         header: libc::msghdr,
@@ -133,8 +134,8 @@ pub(crate) fn entry_of(operation: &mut Operation, scratch: Option<&mut Scratch>)
 
 /// The flags of all sends. With `MSG_NOSIGNAL`, a closed connection causes an error instead of `SIGPIPE`.
 ///
-/// `MSG_WAITALL` is not set, so a send may complete partially, and the caller sends the remainder. With that flag, a
-/// send that fails midway would report only the bytes sent, and the error that ended the connection would be lost.
+/// A send may complete partially, and the caller then sends the remainder. `MSG_WAITALL` would avoid that, but would
+/// hide errors: a send that fails midway would report only the number of bytes sent.
 const SEND_FLAGS: i32 = libc::MSG_NOSIGNAL;
 
 fn fd(descriptor: &Descriptor) -> Fd {
@@ -232,8 +233,8 @@ pub(super) fn watch_entry(file: &OwnedFd) -> squeue::Entry {
         .build()
 }
 
-/// Returns the flags that make a write durable. `Mutant::SyncLeftOut` is a deliberate bug, which tests switch on to
-/// check that they notice it.
+/// Returns the flags that make a write durable. Tests can switch on the deliberate bug `Mutant::SyncLeftOut`, to check
+/// that they detect a missing sync.
 fn durable_flags() -> i32 {
     if mutant::is(Mutant::SyncLeftOut) {
         0

@@ -1,15 +1,13 @@
-//! Provides `Ring`, a shard's single interface to asynchronous I/O. It owns all operations in flight, and passes each
-//! to a driver.
+//! Provides `Ring`, through which a shard (an event loop thread) performs its asynchronous I/O. Despite its name, a
+//! `Ring` can use either io_uring or epoll as its backend.
 //!
-//! ```text
-//!      start(purpose, operation) ──> [ started: the operation, by key ] ──> io_uring, epoll or a thread
-//!                                                  ^                                      │
-//!      next_completion() <── purpose, result ──────┴────────── outcome, with the key ─────┘
-//!                            (the last completion also returns the operation)
-//! ```
+//! 1. `start` stores an operation in the table `started`, and passes it to the backend or to a worker thread.
+//! 2. `enter` lets the backend make progress, and may wait for results.
+//! 3. `next_completion` takes one result (an *outcome*), and adds the operation's purpose to form a `Completion`. An
+//!    operation can have several completions. The last one returns the operation to the caller.
 //!
-//! With io_uring, the kernel runs the operations. The exception is buffered file I/O, which runs on worker threads.
-//! With epoll, sockets and timers use epoll, and worker threads run all file operations.
+//! Sockets and timers always use the backend. File operations run on worker threads if the backend is epoll, or if
+//! files go through the page cache.
 //!
 //! Invariants:
 //! * An operation stays in `started` from its submission until its last completion. All memory that the kernel may
@@ -58,8 +56,8 @@ enum Backend {
     Epoll(Epoll),
 }
 
-/// The I/O driver of one shard, and its operations in flight. Despite the name, it may use epoll instead of io_uring.
-/// Only the thread that created it may use it.
+/// The I/O backend of one shard (io_uring or epoll), and its operations in flight. A ring may be used only by the
+/// thread that created it.
 pub(crate) struct Ring {
     backend: Backend,
     /// The worker threads for file operations. `None` unless `with_files` has started them.
@@ -70,8 +68,10 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// Creates a ring that uses io_uring, and tests it with a receive. The kernel keeps `directory_lock`, the lock on
-    /// the data directory, open as long as any request of the io_uring is in flight.
+    /// Creates a ring that uses io_uring, and tests it with a receive.
+    ///
+    /// `directory_lock` is the descriptor that locks the data directory. The kernel keeps it open while any io_uring
+    /// request is in flight.
     pub(crate) fn uring(
         sizes: ReceiveBufferSizes,
         directory_lock: Option<&OwnedFd>,
@@ -113,8 +113,8 @@ impl Ring {
         matches!(self.backend, Backend::Uring(_))
     }
 
-    /// Tests the ring by receiving one byte over a socket pair. Of all operations, a receive into the shared buffers
-    /// needs the most recent kernel features.
+    /// Checks that the kernel supports the ring, by receiving one byte over a socket pair. A receive is the best test,
+    /// because it needs newer kernel features than any other operation.
     fn try_receiving(&mut self) -> io::Result<()> {
         let (ours, mut theirs) = UnixStream::pair()?;
         theirs.write_all(&[1])?;
@@ -184,7 +184,7 @@ impl Ring {
         self.start(Purpose::Detached, Operation::Cancel { operation });
     }
 
-    /// Cancels the operation that was started with `purpose`, if there is one. This is a linear search, so it is meant
+    /// Cancels one operation that was started with `purpose`, if there is any. This is a linear search, so it is meant
     /// for rare cases.
     pub(crate) fn cancel_for(&mut self, purpose: Purpose) {
         let found = self
@@ -199,8 +199,8 @@ impl Ring {
     /// Submits the started operations to the kernel, and collects completions. With `Wait::Block`, sleeps if no
     /// completion is available.
     pub(crate) fn enter(&mut self, wait: Wait) -> io::Result<()> {
-        // Do not sleep if the file threads have queued outcomes. An earlier call may already have consumed their
-        // wake-up.
+        // Do not sleep if the file threads have queued outcomes. Their eventfd might not wake this call, because an
+        // earlier call may have consumed the event.
         let has_outcomes = self.files.as_ref().is_some_and(FileThreads::has_outcomes);
         let wait = if has_outcomes { Wait::Poll } else { wait };
         match &mut self.backend {

@@ -1,8 +1,8 @@
-//! Runs the operations of a shard with io_uring.
+//! Runs the I/O operations of a shard (an event loop thread) with io_uring.
 //!
 //! The ring is created and used by a single thread (`SINGLE_ISSUER`). The kernel posts completions only when that
-//! thread enters the ring (`DEFER_TASKRUN`), and so does not interrupt the shard's work to post them. The `user_data`
-//! of each request is the key of its operation.
+//! thread calls `io_uring_enter` (`DEFER_TASKRUN`), so posting them does not interrupt the shard's work. The
+//! `user_data` of each request is the key of its operation.
 
 use super::buffers::{ReceiveBufferSizes, ReceiveBuffers};
 use super::operation::{Operation, OperationOutput, Outcome, Wait};
@@ -20,8 +20,8 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 const SUBMISSION_ENTRIES: u32 = 512;
 /// The size of the completion queue. It holds the completions of thousands of connections without overflowing.
 const COMPLETION_ENTRIES: u32 = 4096;
-/// The maximum number of additional system calls that `finish_deferred` makes. Remaining completions are collected in
-/// the next iteration of the event loop.
+/// The maximum number of `io_uring_enter` calls that one call of `finish_deferred` makes. Remaining completions are
+/// collected in the next iteration of the event loop.
 const FURTHER_ENTERS_MAX: usize = 60;
 /// The `user_data` of the request that watches `Uring::wake_fd`. No operation has a key with this number.
 const WAKE_USER_DATA: u64 = 0;
@@ -46,14 +46,13 @@ pub(super) struct Uring {
 impl Uring {
     /// Creates an io_uring for the calling thread.
     ///
-    /// `directory_lock` is registered with the ring. The kernel releases registered files only when all requests have
-    /// ended (`io_ring_ctx_free` in `io_uring/io_uring.c`). So the data directory stays locked while a write is in
-    /// flight, even if the process was killed.
+    /// `directory_lock` is the descriptor that locks the data directory. It is registered with the ring, and the kernel
+    /// releases registered files only when all requests have ended (`io_ring_ctx_free` in `io_uring/io_uring.c`). So
+    /// the directory stays locked while a write is in flight, even if the process was killed.
     pub(super) fn new(
         sizes: ReceiveBufferSizes,
         directory_lock: Option<&OwnedFd>,
     ) -> Result<Self, UringRefusal> {
-        // Converts the error of a failed registration.
         let unregistered = |error| UringRefusal::new("io_uring_register", &error);
         let kernel = IoUring::builder()
             .setup_single_issuer()
@@ -69,8 +68,8 @@ impl Uring {
                 .map_err(unregistered)?;
         }
         let buffers = ReceiveBuffers::new(sizes);
-        // SAFETY: the entries are page aligned, and do not move until this ring is dropped. If the kernel may still use
-        // them at that point, `leak_buffers` keeps them alive.
+        // SAFETY: the entries are page aligned, and do not move until this ring is dropped. If requests are still in
+        // flight then, the owner first calls `leak_buffers`, which keeps the entries alive.
         unsafe {
             kernel
                 .submitter()
@@ -98,6 +97,7 @@ impl Uring {
         Ok(())
     }
 
+    /// Queues a multishot poll request for `wake_fd`, if there is one.
     fn watch_wake_fd(&mut self) {
         self.unsent.extend(
             self.wake_fd
@@ -117,6 +117,7 @@ impl Uring {
         self.push(key, started, squeue::Flags::empty());
     }
 
+    /// Builds the request for an operation, and queues it with `flags`.
     fn push(&mut self, key: Key, started: &mut StartedOperation, flags: squeue::Flags) {
         let entry = entry_of(&mut started.operation, started.scratch.as_deref_mut())
             .flags(flags)
@@ -159,11 +160,11 @@ impl Uring {
         }
     }
 
-    /// Enters the ring repeatedly, until the kernel has posted its deferred completions.
+    /// Calls `io_uring_enter` repeatedly, until the kernel has posted its deferred completions or `FURTHER_ENTERS_MAX`
+    /// is reached.
     ///
-    /// Since Linux 6.13, one system call posts at most 20 of them. Without the repetition, a shard with many
-    /// connections would see few client requests per iteration of its event loop. Its network sends and log writes
-    /// would then be in small batches.
+    /// Since Linux 6.13, one call posts at most 20 deferred completions. With only one call, each iteration of the
+    /// event loop would see few client requests, and would send and write them in small batches.
     fn finish_deferred(&mut self) -> io::Result<()> {
         for _ in 0..FURTHER_ENTERS_MAX {
             if !self.kernel.submission().taskrun() {
@@ -184,8 +185,8 @@ impl Uring {
         !self.kernel.completion().is_empty()
     }
 
-    /// Takes the next result from the completion queue, skipping wake-ups and results that lead to a retry. `all` holds
-    /// the operations in flight.
+    /// Takes the next result from the completion queue. Skips the completions of `wake_fd`, and failures that cause a
+    /// retry. `all` holds the operations in flight.
     pub(super) fn next_outcome(&mut self, all: &mut Slots<StartedOperation>) -> Option<Outcome> {
         loop {
             let entry = self.kernel.completion().next()?;
@@ -237,7 +238,8 @@ impl Uring {
         mem::forget(mem::replace(&mut self.buffers, empty));
     }
 
-    /// Returns the output of a successful completion. `number` is its result, and `buffer` the id of its buffer.
+    /// Returns the output of a successful completion. `number` is the completion's result, and `buffer` is the id of
+    /// the receive buffer that the kernel filled, if any.
     fn output_of(
         &self,
         started: &StartedOperation,
@@ -262,6 +264,7 @@ impl Uring {
         }
     }
 
+    /// Moves requests from `unsent` to the submission queue, until that queue is full or none is left.
     fn fill_submissions(&mut self) {
         let mut queue = self.kernel.submission();
         while let Some(entry) = self.unsent.front() {
@@ -319,7 +322,7 @@ mod tests {
 
     fn start(ring: &mut Uring, all: &mut Slots<StartedOperation>, operation: Operation) {
         let key = all.insert(StartedOperation::new(Purpose::Detached, operation));
-        // SAFETY: each test waits for what the kernel writes.
+        // SAFETY: each test waits for the completion of any operation that writes to its memory.
         unsafe { ring.submit(key, all.find_mut(key).unwrap()) };
     }
 

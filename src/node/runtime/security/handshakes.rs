@@ -1,11 +1,11 @@
-//! Runs the TLS handshakes of all shards on a separate thread.
+//! Runs the TLS handshakes of all shards (the node's event loop threads) on a separate thread.
 //!
 //! A signature can take milliseconds, and any unauthenticated client can make the node compute one. On a shard's
 //! thread, a flood of handshakes would delay all other work. So a shard queues the received handshake bytes as a
 //! *step*, and gets the result back through a callback.
 //!
-//! Steps of handshakes that are already in progress go first. Among new handshakes, the newest goes first. With
-//! first-in-first-out order, a flood would make every handshake wait until it has timed out.
+//! Steps of handshakes that are already in progress go first. Among new handshakes, the newest goes first. If the
+//! oldest went first, then during a flood every handshake would time out before it was served.
 
 use crate::runtime::clock::BootClock;
 use crate::runtime::limits::HANDSHAKE_STEPS_MAX;
@@ -17,7 +17,7 @@ use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-/// The longest time for which the thread sleeps before it checks whether the node still exists.
+/// The longest time for which the idle thread sleeps. It then checks whether the queue still has an owner.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A callback that delivers the result of a step to the shard that queued the step.
@@ -32,10 +32,11 @@ pub(crate) struct HandshakeStep {
     /// The TLS session of the connection. The result gives it back.
     pub(crate) stream: Stream,
     pub(crate) records: Vec<u8>,
-    /// Whether this step starts a new handshake: the connection is incoming, and this node has not answered its first
-    /// flight of TLS messages yet.
+    /// Whether this step starts a new handshake. That is the case if the connection is incoming, and this node has not
+    /// answered its first TLS messages (its first *flight*) yet.
     pub(crate) is_first_flight: bool,
-    /// The time after which the step is skipped, because its connection has timed out by then.
+    /// The deadline of the handshake. The step is skipped if the deadline has passed, because the connection has timed
+    /// out.
     pub(crate) until_ns: u64,
     pub(crate) reply: ReplyFn,
 }
@@ -45,7 +46,8 @@ pub(crate) struct StepResult {
     pub(crate) key: Key,
     pub(crate) remote: String,
     pub(crate) stream: Stream,
-    /// The certificate of the other side if the handshake is complete, `None` if it needs more steps, or the failure.
+    /// The state of the handshake: `Ok(Some(_))` with the other side's certificate if it is complete, `Ok(None)` if it
+    /// needs more steps, or `Err` if it has failed.
     pub(crate) outcome: Result<Option<Certificate>, Failure>,
     /// The TLS records to send to the other side.
     pub(crate) records: Vec<u8>,
@@ -55,7 +57,7 @@ pub(crate) struct StepResult {
 
 #[derive(Default)]
 struct Queues {
-    /// The steps of handshakes that are in progress, or that this node has dialed.
+    /// The steps of incoming handshakes that are in progress, and all steps of outgoing handshakes.
     begun: VecDeque<HandshakeStep>,
     /// The steps for which `is_first_flight` is set.
     fresh: VecDeque<HandshakeStep>,
@@ -96,6 +98,7 @@ impl HandshakeQueue {
         self.has_steps.notify_one();
     }
 
+    /// Takes the step with the highest priority. Returns `None` if no step arrives within `IDLE_TIMEOUT`.
     fn take(&self) -> Option<HandshakeStep> {
         let is_idle = |it: &mut Queues| it.begun.is_empty() && it.fresh.is_empty();
         let waited = self
@@ -119,6 +122,7 @@ impl HandshakeQueue {
 }
 
 impl HandshakeStep {
+    /// Feeds the received records to the TLS session, and passes the result to the callback `reply`.
     fn run(self) {
         let (mut stream, mut records, mut plaintext) = (self.stream, Vec::new(), Vec::new());
         let received = stream.receive(&self.records, &mut plaintext);

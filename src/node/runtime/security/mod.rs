@@ -1,4 +1,5 @@
-//! Holds the TLS state that all shards of a node share, and reports problems with its certificates.
+//! Holds the TLS state that all shards (event loop threads) of a node share, and reports problems with the node's
+//! certificates.
 //!
 //! * `Security::store` has the certificates. `host::certificates` reloads them when their files change, and new
 //!   connections then use the new certificates.
@@ -28,7 +29,7 @@ pub struct Security {
     pub store: Arc<Store>,
     pub handshakes: Arc<HandshakeQueue>,
     pub(crate) plaintext_hosts: Arc<PlaintextHosts>,
-    /// The certificate names that have unlimited access.
+    /// The names, as given in their certificates, of the clients that have unlimited access.
     administrators: Vec<String>,
 }
 
@@ -56,16 +57,16 @@ impl Security {
         })
     }
 
-    /// Returns whether `certificate` belongs to a node of this cluster, which means that it names the same cluster as
-    /// this node's certificate. The caller must have verified its signature.
+    /// Returns whether `certificate` belongs to a node of this cluster. That is the case if it names the same cluster
+    /// as this node's own certificate. The caller must have verified the signature of `certificate`.
     pub(crate) fn is_cluster_node(&self, certificate: &Certificate) -> bool {
         certificate.cluster() == self.store.current().certificate().cluster()
     }
 
     /// Returns the principal (the identity to which roles are granted) of a verified certificate.
     ///
-    /// Administrators and the nodes of this cluster have unlimited access. Restricting a node would be pointless,
-    /// because it could do everything by connecting as a cluster member.
+    /// Administrators and the nodes of this cluster have unlimited access. Restricting a node's certificate would be
+    /// pointless, because its holder could instead connect as a cluster member, which may do everything.
     pub(crate) fn principal(&self, certificate: &Certificate) -> Principal {
         let name = certificate.name().unwrap_or_default().to_owned();
         let mut principal = Principal::new(name, PrincipalId::new(certificate.name_hash()));
@@ -74,6 +75,7 @@ impl Security {
         principal
     }
 
+    /// Returns a summary of the node's TLS state for operators.
     pub(crate) fn report(&self) -> SecurityReport {
         let mut report = SecurityReport::default();
         report.mode = self.mode.name().to_owned();
@@ -96,8 +98,9 @@ impl Security {
         ))
     }
 
-    /// Returns the certificate problems that `health` should report. `address` is the address by which the cluster
-    /// knows this node, if any.
+    /// Returns the certificate problems for the node's health report: the certificate expires, it is not valid for
+    /// `address`, or changed files could not be loaded. `address` is the address by which the cluster knows this node,
+    /// if any.
     pub(crate) fn problems(&self, address: Option<&str>) -> Vec<(Code, String)> {
         let credentials = self.store.current();
         let expiry = credentials.expiry_warning();

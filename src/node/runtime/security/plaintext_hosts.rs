@@ -1,7 +1,7 @@
-//! Records which hosts connect without TLS to a node whose `security.mode` is `mixed`.
+//! Records which hosts connect without TLS while `security.mode` is `mixed`, the mode in which TLS is optional.
 //!
-//! Operators need this list before they make TLS mandatory. A host stays in the list for a while after its connections
-//! have closed. Otherwise a script that connects briefly every few minutes would go unnoticed.
+//! Operators need this list before they make TLS mandatory. A client's host stays in the list for a while after its
+//! connections have closed. Otherwise a script that connects briefly every few minutes would go unnoticed.
 
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::limits::{PLAINTEXT_HOST_RETENTION, PLAINTEXT_HOSTS_MAX};
@@ -10,7 +10,7 @@ use margay_wire::admin::security::PlainSpeaker;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// The kind of a connection, such as `"peer"` for another node, and the remote host.
+/// The kind of a connection, and its remote host. The kind is `"client"`, `"operator"`, or `"peer"` for another node.
 type HostKey = (&'static str, String);
 
 /// For each key, the number of open connections, and the time at which a connection was last closed.
@@ -27,6 +27,8 @@ impl PlaintextHosts {
         self.0.lock().expect("nobody panics while it counts")
     }
 
+    /// Counts a new plaintext connection as open until the returned guard is dropped. If the table is full, a new host
+    /// is counted under the name `"others"`.
     pub(crate) fn on_open(self: &Arc<Self>, kind: &'static str, host: &str) -> PlaintextGuard {
         let (mut table, mut key) = (self.table(), (kind, host.to_owned()));
         if table.len() >= PLAINTEXT_HOSTS_MAX && !table.contains_key(&key) {
@@ -36,11 +38,11 @@ impl PlaintextHosts {
         PlaintextGuard(Arc::clone(self), key)
     }
 
-    /// Removes the expired entries, and returns the others.
+    /// Removes the expired entries, and returns one report row (`PlainSpeaker`) for each remaining entry.
     pub(crate) fn list(&self) -> Vec<PlainSpeaker> {
         let (mut table, now_ns) = (self.table(), BootClock.now_ns());
-        // Other nodes stay connected all the time. So a node without a plaintext connection has switched to TLS, and is
-        // removed immediately.
+        // A peer (another node) normally stays connected. If it has no open plaintext connection, it is assumed to have
+        // switched to TLS, and is removed immediately.
         table.retain(|(kind, _), (open, closed_ns)| {
             *open > 0
                 || (*kind != "peer" && now_ns < *closed_ns + nanoseconds(PLAINTEXT_HOST_RETENTION))

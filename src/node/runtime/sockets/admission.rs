@@ -1,16 +1,15 @@
-//! Limits the number of connections of a shard, and decides which connection is refused or closed at the limit.
+//! Limits the number of connections of a shard (an event loop thread), and decides which connection is refused or
+//! closed at the limit.
 //!
-//! A connection identifies itself with its first message, the *hello*, as a client, an operator or a peer (a shard of
-//! another node). The shard has `clients_max + PEERS_RESERVED` connection slots:
+//! A connection's first message, the *hello*, identifies the sender as a client, an operator (`HelloKind::Admin`) or a
+//! peer (a shard of another node). The shard has `clients_max + PEERS_RESERVED` connection slots:
 //!
-//! ```text
-//!   clients_max          for clients. Further clients are refused with an error code.
-//!   PEERS_RESERVED       for peers, and for connections whose hello has not arrived yet.
-//!   OPERATORS_RESERVED   a part of PEERS_RESERVED that operators may use, so that they can diagnose a full node.
-//! ```
+//! * Clients may take `clients_max` slots. Further clients are refused with an error code.
+//! * The other `PEERS_RESERVED` slots are for peers, and for connections whose hello has not arrived yet.
+//! * Operators may take `OPERATORS_RESERVED` of those reserved slots, so that they can diagnose a full node.
 //!
-//! If all slots are taken, a new connection evicts the oldest connection that has sent no hello or is already closing.
-//! Without this eviction, unknown hosts that connect and send nothing could lock peers out.
+//! If all slots are taken, a new connection evicts a *silent* one, which has sent no hello or is already closing.
+//! Without this eviction, hosts that connect and send nothing could lock peers out.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};
@@ -23,8 +22,11 @@ use crate::runtime::slots::Key;
 use margay_wire::HelloKind;
 
 impl Network {
-    /// Returns whether there is a slot for a new connection. If all slots are taken, logs that and tries to free a
-    /// slot, by closing the oldest connection that has sent no hello or is already closing.
+    /// Returns whether a new connection may be added. If all slots are taken, logs a warning and tries to evict a
+    /// silent connection.
+    ///
+    /// An evicted connection keeps its descriptor until the kernel has completed its operations. So nothing is evicted
+    /// once the number of sockets has reached `sockets_max`.
     pub(crate) fn make_slot<C: Core>(&mut self, context: &mut CoreContext<'_, C>) -> bool {
         let taken = self.connections.len() + self.handovers.len();
         let slots_max = self.limits.clients_max + PEERS_RESERVED;
@@ -55,8 +57,8 @@ impl Network {
         self.limits.clients_max + PEERS_RESERVED + EVICTED_CONNECTIONS_MAX
     }
 
-    /// Returns whether another socket may be queued until the shard has started, if `waiting` sockets are queued
-    /// already.
+    /// Returns whether one more socket may wait for this shard to finish starting. `waiting` is the number of sockets
+    /// that wait already.
     pub(crate) fn can_queue_early_socket(&self, waiting: usize) -> bool {
         waiting < EARLY_SOCKETS_MAX.min(self.limits.clients_max + PEERS_RESERVED)
     }
@@ -70,8 +72,8 @@ impl Network {
         }
     }
 
-    /// Returns the connection to evict. The candidates are accepted connections without a hello and closing
-    /// connections, and the one with the earliest deadline is chosen.
+    /// Returns the silent connection with the earliest deadline. A connection that this node has dialed does not count
+    /// as silent while it waits for a hello.
     fn connection_to_evict(&self) -> Option<Key> {
         let is_silent = |key: &Key| {
             let phase = self.connections.find(*key).map(|found| &found.phase);

@@ -1,8 +1,10 @@
-//! Closes connections, either immediately or gracefully.
+//! Closes the connections of a shard (an event loop thread), either immediately or gracefully.
 //!
-//! A graceful close sends the queued bytes, shuts down the sending direction, and waits for the other side to close or
-//! for a deadline. In both cases, the connection's slot is freed only when the kernel has completed all operations on
-//! its socket.
+//! A graceful close sends the queued bytes, and shuts down the sending direction. It then waits until the other side
+//! closes or a deadline passes.
+//!
+//! After either kind of close, the connection stays in the table `connections` until the kernel has completed all
+//! operations on its socket.
 
 use super::connection::{Connection, PartialHello, Phase};
 use super::network::{CoreContext, Network};
@@ -15,8 +17,9 @@ use crate::runtime::limits::HALF_CLOSE_TIMEOUT;
 use crate::runtime::slots::Key;
 
 impl Network {
-    /// Handles the end of a connection's input. The other side may still be reading, so a client or a closing
-    /// connection gets time to receive the bytes that are queued for it. Any other connection is closed immediately.
+    /// Handles the end of a connection's input. The other side may still be reading. So if bytes are queued for a
+    /// client or for a closing connection, they get `HALF_CLOSE_TIMEOUT` to be sent. In all other cases, and if the TCP
+    /// connection has already ended, the connection is closed immediately.
     pub(crate) fn on_half_close<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
         let Some(connection) = self.connections.find_mut(key) else {
             return;
@@ -33,7 +36,10 @@ impl Network {
         self.add_deadline(key, context.now_ns);
     }
 
-    /// Stops dialing, and closes each connection once its queued bytes have been sent. Called when the shard stops.
+    /// Closes each connection once its queued bytes have been sent. Called when the shard stops.
+    ///
+    /// Also stops dialing, by replacing `links` with an empty list of peers. The random seed of that list does not
+    /// matter.
     pub(crate) fn close_all_gracefully<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         self.links = PeerLinks::new(1);
         self.probes.stop();
@@ -53,8 +59,9 @@ impl Network {
         }
     }
 
-    /// Continues a graceful close after the last queued bytes have been sent. Shuts down only the sending direction and
-    /// waits for the other side to close, so that a TCP reset cannot overtake those bytes.
+    /// Continues a graceful close after the last queued bytes have been sent. Shuts down only the sending direction,
+    /// and waits for the other side to close. A full close could cause a TCP reset, and the other side could then lose
+    /// the last bytes.
     pub(crate) fn shut_down_sending<C: Core>(
         &mut self,
         key: Key,
@@ -88,8 +95,11 @@ impl Network {
         }
     }
 
-    /// Reports the end of a connection. Notifies the shard if the connection was established. If the connection was to
-    /// a peer (a shard of another node), also notifies `links`, which schedules the next dial.
+    /// Reports the end of a connection, without touching its socket.
+    ///
+    /// * If the connection was established, notifies the shard's logic (`context.core`).
+    /// * If it was dialed, or established with a peer (a shard of another node), notifies `links`, which schedules the
+    ///   next dial.
     ///
     /// Moves the connection to `Closing` unless it is `Closed`, so a repeated call reports nothing.
     pub(crate) fn notify_closed<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
@@ -120,7 +130,7 @@ impl Network {
         }
     }
 
-    /// Frees the slot of a connection if it is closed and the kernel has no operation in flight on its socket.
+    /// Removes a connection from `connections` if it is closed and the kernel has no operation in flight on its socket.
     pub(crate) fn free_if_closed(&mut self, key: Key) {
         let connection = self.connections.find(key);
         let is_over = |connection: &Connection| {

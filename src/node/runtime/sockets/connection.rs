@@ -1,25 +1,20 @@
-//! The state of one TCP connection.
+//! The state of one TCP connection of a shard (an event loop thread).
 //!
-//! Each side first sends a *hello*, a message of 96 bytes that identifies it. The hello decides whether the connection
-//! belongs to a client or to a peer (a shard of another node). After the hellos, both sides send frames.
+//! Each side first sends a *hello*, a message of 96 bytes that identifies it as a client or as a peer (a shard of
+//! another node). After the hellos, both sides send frames. A connection goes through these phases:
 //!
-//! ```text
-//!     accepted ───────────────┐                   ┌─> Client ─┐
-//!                             ├─> AwaitingHello ──┤           ├─> Closing ──> Closed
-//!     Dialing ── connected ───┘     │   │         └─> Peer ───┘     ^           ^
-//!        │                          │   └── refused ────────────────┘           │
-//!        │                          └─> HandingOver                             │
-//!        └── failed ────────────────────────────────────────────────────────────┘
-//! ```
+//! 1. `Dialing`: this node is connecting. An accepted connection skips this phase.
+//! 2. `AwaitingHello`: the TLS handshake, if any, takes place, and then the hello arrives.
+//! 3. `Client` or `Peer`: the hello was accepted, and frames are exchanged.
+//! 4. `Closing`: the last queued bytes are sent. The phase ends when the other side closes or a deadline passes.
+//!    Received bytes are dropped, unless `accepts_introduction` is set.
+//! 5. `Closed`: the socket is shut down. The connection is removed when the kernel has completed all operations on it.
 //!
-//! * `AwaitingHello`: only a TLS handshake may precede the hello.
-//! * `HandingOver`: the hello asked for another shard of this node. When the receive operation has ended, the socket
-//!   moves to that shard, together with the bytes that followed the hello.
-//! * `Closing`: the last queued bytes are being sent. Received bytes are dropped until the other side closes the
-//!   connection or a deadline passes. If the other side has shut down only its sending direction, it gets more time to
-//!   read. As an exception, the table of nodes (the cluster's list of members) is still read from a node of this
-//!   cluster.
-//! * `Closed`: the socket is shut down. Its slot is freed when the kernel has completed all operations on it.
+//! A refusal or an error skips ahead to `Closing` or `Closed`.
+//!
+//! If the hello asks for another shard of this node, the phase becomes `HandingOver` instead of `Client` or `Peer`.
+//! Once the receive operation has ended, the socket moves to that shard, together with the bytes that followed the
+//! hello.
 
 use super::handed_socket::Handover;
 use super::tls::TlsConnection;
@@ -95,7 +90,7 @@ pub(crate) struct PartialFrame {
     pub(crate) since_ns: u64,
     /// The time at which the frame's latest bytes arrived, in nanoseconds.
     pub(crate) last_bytes_ns: u64,
-    /// Whether a deadline is queued at which the connection will be checked.
+    /// Whether a timeout check of this connection is already scheduled.
     pub(crate) has_deadline: bool,
 }
 
@@ -114,18 +109,19 @@ pub(crate) struct Connection {
     pub(crate) receive: Option<Key>,
     /// Whether a send or a connect operation is in flight.
     pub(crate) is_sending: bool,
-    /// The time until which the other side may read the queued bytes. It is set only after the other side has shut down
-    /// its sending direction.
+    /// The deadline for sending the queued bytes to a remote side that has shut down its own sending direction (a
+    /// half-close). `None` if there was no half-close.
     pub(crate) half_close_deadline_ns: Option<u64>,
-    /// Whether the other side's table of nodes is still read while the connection closes. It is set if the other side
-    /// is a node of this cluster, but no peer connection was established.
+    /// Whether an *introduction* is still read while the connection closes. An introduction is the other node's list of
+    /// cluster members. Two nodes of the same cluster exchange these lists when they fail to become peers, because one
+    /// list may be outdated.
     pub(crate) accepts_introduction: bool,
     /// Whether the other side's hello shows that it supports frames with checksums.
     pub(crate) supports_checksums: bool,
     /// The TLS state, or `None` if the connection is unencrypted.
     pub(crate) tls: Option<Box<TlsConnection>>,
-    /// A guard that counts this connection in the node's statistics of unencrypted connections. It is set when the
-    /// connection is established without TLS although the node has TLS.
+    /// A guard that counts this connection in the node's statistics of unencrypted connections. It is set if the node
+    /// has TLS configured, but this connection was established without TLS.
     pub(crate) plaintext_guard: Option<Box<PlaintextGuard>>,
 }
 

@@ -1,7 +1,8 @@
-//! Checks the TLS certificate of a connection, or the lack of one, against the role that the connection claims.
+//! Checks whether a connection's TLS certificate, or the lack of one, is acceptable for the kind of sender that the
+//! connection claims.
 //!
 //! The claim is made in the *hello*, the first message of a connection. It says whether the sender is a client, an
-//! operator or a peer (a shard of another node).
+//! operator (`HelloKind::Admin`) or a peer (another node).
 
 use super::network::{CoreContext, Network};
 use crate::config::SecurityMode;
@@ -19,12 +20,15 @@ impl Network {
         self.tls_context.as_ref().map(|it| &*it.security)
     }
 
+    /// Returns the certificate that the other side has presented, if any.
     fn certificate(&self, key: Key) -> Option<&Certificate> {
         self.connections.find(key)?.tls.as_ref()?.remote.as_ref()
     }
 
-    /// Checks that the connection's credentials allow a hello of this kind. Fails if TLS is required and the connection
-    /// has no certificate, or if a peer has a certificate that is not a node certificate of this cluster.
+    /// Checks that the connection's credentials allow a hello of this kind. Fails in two cases:
+    ///
+    /// * TLS is required, and the connection has no certificate.
+    /// * The sender claims to be a peer, and its certificate is not a node certificate of this cluster.
     pub(crate) fn check_credentials(&self, key: Key, kind: HelloKind) -> Result<(), AnyCode> {
         let Some(security) = self.security() else {
             return Ok(());
@@ -38,8 +42,8 @@ impl Network {
         }
     }
 
-    /// Returns whether the connection has a certificate that is not valid for the host of `peer`. The host is taken
-    /// from the peer's address in the cluster.
+    /// Returns whether the connection's certificate is invalid for the address under which the cluster knows `peer`.
+    /// Returns `false` if there is no certificate, or no known address.
     pub(crate) fn has_certificate_of_other_host(&self, key: Key, peer: PeerId) -> bool {
         let both = self.certificate(key).zip(self.links.address_of(peer));
         both.is_some_and(|(certificate, wanted)| !certificate.is_for(&wanted.address))
@@ -64,8 +68,8 @@ impl Network {
         );
     }
 
-    /// Refuses a connection with a hello that contains the error code. That hello reveals nothing about this node's
-    /// identity.
+    /// Refuses a connection by sending a hello with the error code `code`. That hello is built like a client's, with a
+    /// zero cluster id, so that it reveals nothing about this node's identity.
     pub(crate) fn refuse_anonymously<C: Core>(
         &mut self,
         key: Key,
@@ -79,6 +83,9 @@ impl Network {
 
     /// Records an admitted connection in the statistics of unencrypted connections, if the node has TLS but the
     /// connection does not.
+    ///
+    /// A client or operator is recorded by its host, without the port. A peer is recorded by its `remote_label`,
+    /// without the prefix "peer ".
     pub(crate) fn count_if_plaintext(&mut self, key: Key, kind: HelloKind) {
         let Some(security) = self.security().filter(|_| self.certificate(key).is_none()) else {
             return;

@@ -1,5 +1,8 @@
-//! Opens connections to peers (shards of other nodes): resolves the host name, connects, and sends the *hello*, the
-//! first message, which identifies this shard. `peer_link` decides which peers are due.
+//! Opens connections from this shard (an event loop thread) to its peers, which are shards of other nodes.
+//!
+//! Dialing resolves the host name, connects, and sends the *hello*, the first message, which identifies this shard.
+//! `Network::links` decides which peers are due to be dialed. A *probe* is dialed in the same way as a peer. It is a
+//! short connection that checks which process answers at an address.
 //!
 //! While a peer stays unreachable, each distinct reason is logged only once, and not at every attempt.
 
@@ -32,7 +35,8 @@ impl Network {
         me: &Identity,
         now_ns: u64,
     ) {
-        // A node that has not joined a cluster has no node id yet, so its peers would refuse it.
+        // A zero cluster id means that this node has not joined a cluster. It has no node id yet, so peers would refuse
+        // it.
         let due = if me.cluster.is_zero() {
             Vec::new()
         } else if self.probes.can_dial_peers(now_ns) {
@@ -80,6 +84,8 @@ impl Network {
         }));
     }
 
+    /// Handles the result of a name lookup. Dials the peer if an attempt was waiting for the address, and logs a failed
+    /// lookup unless it is no longer needed.
     fn on_looked_up(
         &mut self,
         ring: &mut Ring,
@@ -111,6 +117,7 @@ impl Network {
         self.log_once(NoticeKind::NameUnresolved, wanted.peer, text, now_ns);
     }
 
+    /// Creates a socket and calls `dial`. If no socket can be created, records a failed attempt.
     fn try_dial(&mut self, ring: &mut Ring, peer: PeerId, address: SocketAddr, now_ns: u64) {
         match listener::dialing_socket(address) {
             Ok(socket) => self.dial(ring, peer, (socket, address), now_ns),
@@ -122,6 +129,7 @@ impl Network {
         }
     }
 
+    /// Registers `socket` as a connection to `peer`, and starts the connect operation.
     fn dial(
         &mut self,
         ring: &mut Ring,
@@ -148,9 +156,11 @@ impl Network {
         self.log_once(NoticeKind::PeerUnreachable, peer, text, now_ns);
     }
 
-    /// Logs `text` about an unreachable peer, unless it was already logged during this outage. The rate limit and
-    /// `LOGGED_REASONS_MAX` also apply. Nothing is logged for a probe (a connection that checks which process answers
-    /// at an address).
+    /// Logs `text`, which says why `peer` is unreachable. Nothing is logged in these cases:
+    ///
+    /// * The same text, or `LOGGED_REASONS_MAX` other texts, were already logged during this outage.
+    /// * The rate limit for `notice` applies.
+    /// * `peer` stands for a probe.
     fn log_once(&mut self, notice: NoticeKind, peer: PeerId, text: String, now_ns: u64) {
         if self.links.is_new_reason(peer, &text) && self.notices.log(notice, now_ns, &text) {
             self.links.on_reason_logged(peer, text);
@@ -158,7 +168,7 @@ impl Network {
     }
 
     /// Sends the hello on a connection that this node has dialed. Closes the connection instead if the peer is no
-    /// longer wanted, or if its credentials are not acceptable for a node.
+    /// longer in `links`, or if its credentials are not acceptable for a node.
     pub(crate) fn send_hello<C: Core>(
         &mut self,
         key: Key,
@@ -171,9 +181,8 @@ impl Network {
         ) {
             (Ok(()), Some(wanted)) => {
                 let mut hello = hello_validation::dialing_hello(&context.core.identity(), wanted);
-                // This connection goes to a node that an operator has excluded from the cluster in a forced recovery.
-                // Its purpose is to send that node the table of nodes (the cluster's list of members). Only that node's
-                // first shard accepts the table.
+                // This probe goes to a node that an operator has excluded from the cluster. The probe will send it the
+                // cluster's table of members, which only its first shard accepts.
                 if self.probes.should_send_table(wanted) {
                     hello.to_shard = ShardId::FIRST;
                 }

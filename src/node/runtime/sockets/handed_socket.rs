@@ -1,4 +1,5 @@
-//! The data that accompanies a socket when one shard hands it over to another shard of the same node.
+//! The data that accompanies a socket when one shard (an event loop thread) hands it over to another shard of the same
+//! node.
 //!
 //! The first message of a connection, the *hello*, may ask for a certain shard. The socket is handed over if a
 //! different shard has accepted it.
@@ -15,17 +16,18 @@ use std::os::fd::OwnedFd;
 pub(crate) struct Handover {
     pub(crate) to: ShardId,
     pub(crate) hello: Hello,
-    /// The sender's numbers of address changes and forced recoveries, from its hello.
+    /// The counters in the hello that help to tell the sending node from a copy of its data directory.
     pub(crate) counts: Counts,
-    /// The bytes received after the hello. A length above `HANDOVER_BYTES_MAX` means that too many have arrived.
+    /// The bytes received after the hello. If their number exceeds `HANDOVER_BYTES_MAX`, the connection is closed
+    /// instead of being handed over.
     pub(crate) early_bytes: Vec<u8>,
     /// Whether the cancellation of the socket's receive operation has been requested.
     pub(crate) is_cancelled: bool,
 }
 
 impl Handover {
-    /// Buffers bytes that follow the hello. Keeps at most one byte more than the limit, which is enough to show the
-    /// overflow.
+    /// Buffers bytes that follow the hello. Keeps at most `HANDOVER_BYTES_MAX + 1` bytes. The extra byte shows that the
+    /// limit was exceeded.
     pub(crate) fn buffer_early_bytes(&mut self, bytes: &[u8]) {
         let capacity = HANDOVER_BYTES_MAX + 1 - self.early_bytes.len();
         self.early_bytes.extend(bytes.iter().take(capacity));
@@ -37,7 +39,7 @@ impl Handover {
 pub(crate) struct HandedSocket {
     pub(crate) socket: OwnedFd,
     pub(crate) hello: Hello,
-    /// The sender's numbers of address changes and forced recoveries, from its hello.
+    /// The counters in the hello that help to tell the sending node from a copy of its data directory.
     pub(crate) counts: Counts,
     /// The bytes received after the hello.
     pub(crate) early_bytes: Vec<u8>,

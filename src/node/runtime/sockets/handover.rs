@@ -1,12 +1,12 @@
-//! Moves a socket from the shard that accepted it to the shard that it is meant for.
+//! Moves a socket from the shard (event loop thread) that accepted it to the shard that it is meant for.
 //!
 //! Any shard of a node may accept a connection, and only the first message, the *hello*, says which shard the sender
-//! wants. Moving the socket once avoids forwarding each of its frames between threads.
+//! wants. Moving the socket once avoids forwarding each of its frames between threads. The steps are:
 //!
-//! ```text
-//!   AwaitingHello ── hello for another shard ──> HandingOver ── the receive operation has ended ──┐
-//!   the target shard answers the hello <── the target shard's mailbox <───────────────────────────┘
-//! ```
+//! 1. `begin_handover` marks the connection.
+//! 2. `stop_receiving_for_handover` cancels its receive operation.
+//! 3. When that operation has ended, `hand_over` queues the socket for the target shard.
+//! 4. On the target shard, `on_handed_socket` answers the hello.
 //!
 //! Bytes that arrive before the receive operation has ended move with the socket, in order. A correct client sends no
 //! such bytes, because it waits for the answer to its hello.
@@ -50,8 +50,8 @@ impl Network {
         }
     }
 
-    /// Removes a connection from this shard, and queues its socket for the target shard. The kernel must have no
-    /// operation in flight on the socket.
+    /// Removes a connection from this shard, and queues its socket for the target shard. Closes the socket instead if
+    /// too many bytes followed the hello. The kernel must have no operation in flight on the socket.
     pub(crate) fn hand_over(&mut self, key: Key) {
         let connection = self.connections.remove(key);
         self.outgoing.borrow_mut().remove(key);
@@ -77,8 +77,8 @@ impl Network {
         self.handovers.push_back((handover.to, handed));
     }
 
-    /// Closes and logs a socket that its target shard cannot take, because that shard hangs, is still recovering, or is
-    /// stopping.
+    /// Closes a socket that its target shard cannot take, and logs a warning. For example, that shard may hang, be
+    /// still recovering, or be stopping.
     pub(crate) fn on_handover_refused(&mut self, handed: &HandedSocket, now_ns: u64) {
         let remote = listener::remote_address(&handed.socket);
         let remote = remote.map_or_else(|| "gone".to_owned(), |address| address.to_string());
@@ -121,8 +121,8 @@ mod tests {
     use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, recv, socketpair};
     use std::os::fd::OwnedFd;
 
-    /// A connection whose hello named another core, and which then said `early_bytes`, in pieces. What goes to that
-    /// core, if anything, and the other side's socket.
+    /// Hands over a connection on which the bytes `behind` arrived in pieces after the hello. Returns the socket that
+    /// is queued for the target shard, if any, and the socket of the other side.
     fn hand_over(behind: &[u8]) -> (Option<HandedSocket>, OwnedFd) {
         let mut network = Network::idle(1);
         let (ours, theirs) = socketpair(

@@ -1,16 +1,19 @@
 //! Handles the exchange of hellos, after which a connection belongs to a client or a peer, or is refused.
 //!
-//! * The *hello* is the first message that each side sends. It names the sender's cluster, data directory
-//!   (`incarnation`), run of the process (`life`, also called `boot_id`) and protocol versions. The answering hello may
-//!   carry a refusal code.
+//! * A *shard* is one of a node's event loop threads. `context.core` is this shard's logic.
 //! * A *peer* is a shard of another node.
+//! * The *hello* is the first message that each side sends. It names the sender's cluster and protocol versions. It
+//!   also identifies the sender's data directory (its `incarnation`) and the current run of its process (`life` in a
+//!   hello, `boot_id` elsewhere). The answering hello may carry a refusal code.
+//! * A hello's `Counts` say how often its node has moved to a new address, and how many forced recoveries from a lost
+//!   quorum it knows of.
 //! * The *table of nodes* is the cluster's list of members and addresses.
 //! * A *probe* is a connection that checks which process answers at an address. A probe of a node that was excluded
 //!   from the cluster may also send that node the table of nodes, which makes it exit.
 //!
 //! Two nodes of the same cluster may refuse each other because one has an outdated table. They may then exchange their
-//! tables before the connection closes, which is called an *introduction*. `Hello::is_introduced` means "an
-//! introduction is due now", and not that one has taken place.
+//! tables before the connection closes, which is called an *introduction*. Despite its name, `Hello::is_introduced`
+//! returns whether a given refusal calls for an introduction.
 
 use super::connection::Phase;
 use super::hello_validation::{self, RemoteKind};
@@ -28,6 +31,8 @@ use margay_wire::hello::HELLO_BYTES;
 use margay_wire::{Checksums, Code, Hello, HelloKind, WireError};
 
 impl Network {
+    /// Handles the other side's hello once all its bytes have arrived. `dialed` is the peer that this shard has dialed,
+    /// or `None` if it has accepted the connection.
     pub(super) fn on_hello<C: Core>(
         &mut self,
         key: Key,
@@ -102,8 +107,8 @@ impl Network {
                     false => self.close(key, context),
                 }
             }
-            // The refusal echoes the `counts` of this node's hello. If this node has moved to a new address since it
-            // sent that hello, the refusal is outdated.
+            // The peer says that this node has been moved elsewhere. Its refusal repeats the `counts` that this node
+            // sent. If this node has counted another move since then, the refusal is outdated.
             Some(AnyCode::MovedAway)
                 if counts.moves < context.core.node_locations().counts.moves =>
             {
@@ -118,9 +123,9 @@ impl Network {
                 self.close(key, context);
             }
             Some(code @ AnyCode::TwinConnected) => {
-                // After this node restarts, the peer may still be connected to the previous process. That connection
-                // soon falls silent, so the refusal is logged only if it persists. `on_refused` records the refusal,
-                // and returns whether it has persisted.
+                // The peer is already connected to another process with this node's identity (a *twin*). After a
+                // restart, that may be this node's previous process, whose connection soon falls silent. So log the
+                // refusal only if it persists. `on_refused` records the refusal, and returns whether it has persisted.
                 if self.links.on_refused(peer, context.now_ns) {
                     let by = self.remote_label(key);
                     self.notices.log_per_host(
@@ -176,8 +181,8 @@ impl Network {
             Ok(RemoteKind::Peer(peer, _)) if self.has_certificate_of_other_host(key, peer) => {
                 self.log_credentials_refusal(key, AnyCode::WrongHost, context.now_ns);
                 let answer = answer.encode_with(Some(AnyCode::WrongHost));
-                // This node's address for the other node may be outdated. So exchange tables, as after the refusal
-                // `OtherNode`.
+                // The certificate may be right, and this node's address for the peer outdated. Pass `OtherNode`,
+                // because that is a refusal code which calls for an introduction.
                 self.refuse_hello(
                     key,
                     &answer,
@@ -190,7 +195,8 @@ impl Network {
                     .core
                     .admit_peer(peer, peer_hello.boot_id, counts)
                     .err();
-                // An older node would mistake an unknown code for a refusal of its protocol version.
+                // A node older than version `Rules::TRUST` may not know this refusal code, and would mistake it for a
+                // refusal of its protocol version. Send a code that it knows.
                 let refusal = refusal.map(|it| {
                     if peer_hello.newest < Rules::TRUST {
                         AnyCode::UnknownPeer
@@ -199,9 +205,8 @@ impl Network {
                     }
                 });
                 if refusal.is_some() {
-                    // A hello counts how many times its node has moved to a new address, and how many forced recoveries
-                    // it knows. Echo the sender's counts. If the sender has moved again in the meantime, it can then
-                    // see that the refusal is outdated.
+                    // Repeat the sender's own `counts` in the refusal. If the sender has moved again in the meantime,
+                    // it can then see that the refusal is outdated.
                     return self.send_and_close(key, &answer.encode_counted(refusal, counts));
                 }
                 let answer = answer.encode_counted(None, context.core.node_locations().counts);
@@ -231,10 +236,10 @@ impl Network {
         let me = context.core.identity();
         let reason = hello_validation::describe_refusal(code, hello, &me);
         let from = self.remote_label(key);
-        // A node without a cluster is expected to refuse peers. They will either add it to their cluster, or log the
-        // refusal themselves.
+        // A node without a cluster is expected to refuse peers. Those peers will either add the node to their cluster,
+        // or log the refusal themselves.
         let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
-        // A shard that has just started has yet to learn its peers from the node's first shard.
+        // A shard that has just started knows no peers, until the node's first shard has sent it the list.
         let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
         if !is_blank && !is_early {
             self.notices
@@ -242,8 +247,10 @@ impl Network {
         }
     }
 
-    /// Answers a probe with the identity of this process, and closes the connection. Most probes come from this process
-    /// itself. A probe from another process with the same data directory is logged.
+    /// Answers a probe with the identity of this process, and closes the connection.
+    ///
+    /// A node probes its own address, so most probes come from this process itself. A probe is logged if it comes from
+    /// another process that runs on a copy of this node's data directory.
     fn answer_probe<C: Core>(&mut self, key: Key, hello: &Hello, context: &mut CoreContext<'_, C>) {
         let me = context.core.identity();
         if hello.sender == me.incarnation && hello.life != me.boot_id {
@@ -277,6 +284,7 @@ impl Network {
         }
     }
 
+    /// Establishes the connection as a client's or an operator's, and announces it to the shard.
     fn become_client<C: Core>(
         &mut self,
         key: Key,
@@ -295,7 +303,7 @@ impl Network {
         }
     }
 
-    /// Sends the refusal `answer`, and closes the connection. If `is_introduced` is set, also exchanges the tables of
+    /// Sends the refusal `answer`, and closes the connection. `is_introduced` says whether to exchange the tables of
     /// nodes before the close.
     fn refuse_hello<C: Core>(
         &mut self,
@@ -311,8 +319,8 @@ impl Network {
         self.introduce_and_close(key, context);
     }
 
-    /// Sends this node's table of nodes, if there is one to send, and closes the connection gracefully. Until it is
-    /// closed, the other node's table is still accepted.
+    /// Sends this node's table of nodes, if there is one to send, and closes the connection gracefully. While the
+    /// connection is closing, it still accepts the other node's table.
     pub(super) fn introduce_and_close<C: Core>(
         &mut self,
         key: Key,
@@ -351,7 +359,7 @@ impl Network {
     ) {
         let me = context.core.identity();
         // This node may have dialed without TLS because it guessed that the peer is too old for TLS. If the peer's
-        // version disproves that guess, the connection is closed, so that the next attempt uses TLS.
+        // version disproves that guess, close the connection below, so that the next attempt uses TLS.
         let is_wrong_fallback = self.take_wrong_fallback_guess(key, peer, hello.protocol_max);
         let Some(wanted) = self.links.address_of(peer) else {
             self.close(key, context);
@@ -367,7 +375,8 @@ impl Network {
                 let reason = hello_validation::describe_refusal(code, hello, &me);
                 let text = format!("{}: {reason}", wanted.address);
                 let may_be_starting = hello.cluster.is_zero() || code == Code::UnknownPeer;
-                // A peer that may still be starting is logged only if `on_refused` reports that its refusals persist.
+                // A peer that is still starting is expected to refuse. Log such refusals only if `on_refused` reports
+                // that they persist.
                 if !may_be_starting || self.links.on_refused(peer, context.now_ns) {
                     self.notices.log_unless_repeated(
                         NoticeKind::HelloRefused,
@@ -385,6 +394,8 @@ impl Network {
         }
     }
 
+    /// Establishes the connection as the one to `peer`, and announces it to the shard. Closes an older connection to
+    /// the same peer.
     fn become_peer<C: Core>(
         &mut self,
         key: Key,

@@ -1,8 +1,9 @@
 //! Builds and validates hellos, and explains refusals.
 //!
-//! The *hello* is the first message that each side of a connection sends. It names the protocol versions, the cluster,
-//! the shards, and the *incarnations* (the ids of the data directories) of sender and receiver. A *peer* is a shard of
-//! another node.
+//! * A *shard* is one of a node's event loop threads. A *peer* is a shard of another node.
+//! * An *incarnation* is the id of a node's data directory.
+//! * The *hello* is the first message that each side of a connection sends. It names the sender's protocol versions and
+//!   cluster. It also names the shard and the incarnation of both the sender and the intended receiver.
 //!
 //! The functions are pure. They depend only on the hello, this shard's identity (`me`), and the list of peers that this
 //! shard expects.
@@ -36,8 +37,9 @@ pub(crate) fn own_hello(me: &Identity, kind: HelloKind) -> Hello {
     }
 }
 
-/// Returns the oldest protocol version that this node accepts for a connection of this kind. Clients of all versions
-/// are accepted, but a peer must support the cluster version (`rules`) that is in force.
+/// Returns the oldest protocol version that this node accepts for a connection of this kind. A client may use any
+/// supported version. A peer must support at least the version at which the cluster currently runs, which is
+/// `me.rules`.
 fn oldest_protocol_for(me: &Identity, kind: HelloKind) -> u16 {
     match kind {
         HelloKind::Client | HelloKind::Admin => PROTOCOL_MIN,
@@ -45,8 +47,8 @@ fn oldest_protocol_for(me: &Identity, kind: HelloKind) -> u16 {
     }
 }
 
-/// Extracts a peer's boot id (which identifies the run of its process) and its newest supported cluster version from
-/// its hello.
+/// Extracts two facts from a peer's hello: the id of the current run of its process, and the newest protocol version
+/// that it supports.
 fn peer_hello(hello: &Hello) -> PeerHello {
     PeerHello {
         boot_id: hello.life,
@@ -64,9 +66,11 @@ pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
 }
 
 /// Returns whether a hello belongs to a *probe*, a short connection that checks which process answers at this address.
+/// A probe's hello has the kind `Peer`, and one of two senders:
 ///
-/// A probe comes from this node, from a copy of its data directory, or from another node of the cluster. For example,
-/// another node probes when two processes connect to it under this node's identity.
+/// * The sender has this node's incarnation. So it is this node, or runs on a copy of its data directory.
+/// * The sender is another node of the cluster, and addresses this node with `ShardId::ANY`. For example, a node probes
+///   when two processes connect to it under this node's identity.
 pub(crate) fn is_probe_hello(hello: &Hello, me: &Identity) -> bool {
     let is_of_peer = (hello.cluster, hello.receiver, hello.to_shard)
         == (me.cluster, me.incarnation, ShardId::ANY);
@@ -133,7 +137,8 @@ pub(crate) fn validate_answer(
     Ok(peer_hello(hello))
 }
 
-/// Describes why a hello was refused, by this node or by the other side, with details that identify both sides.
+/// Describes a refusal for the log. Either side may have made the refusal. `hello` is the other side's hello, and "it"
+/// in the text is the other side.
 pub(crate) fn describe_refusal(code: Code, hello: &Hello, me: &Identity) -> String {
     let text = code.text();
     if code == Code::VersionRefused {
@@ -150,7 +155,11 @@ pub(crate) fn describe_refusal(code: Code, hello: &Hello, me: &Identity) -> Stri
     }
 }
 
-/// Describes which side has a data directory that the other side does not expect.
+/// Describes an `UnknownPeer` or `OtherNode` refusal, which means that one side has an incarnation that the other side
+/// does not expect.
+///
+/// The first value in the `match` says whether the code is `UnknownPeer`. The second says whether the other side made
+/// the refusal.
 fn describe_incarnation_mismatch(code: Code, hello: &Hello, me: &Identity) -> String {
     const REMEDY: &str =
         "if `node replace` has replaced this data directory, it cannot return: stop this process";
@@ -187,7 +196,8 @@ pub(crate) fn version_refusal(me: &Identity) -> Hello {
     }
 }
 
-/// Checks the protocol versions, the receiver and the frame size, for both accepted and dialed connections.
+/// Makes the checks that apply to both accepted and dialed connections: the protocol versions, the receiver's
+/// incarnation, and the maximum frame size.
 fn validate_common(hello: &Hello, me: &Identity) -> Result<(), Code> {
     let is_too_old = hello.protocol_max < oldest_protocol_for(me, hello.kind);
     if hello.common_version().is_none() || is_too_old {
@@ -220,7 +230,7 @@ mod tests {
         }
     }
 
-    /// What the test's nodes say of themselves.
+    /// Returns the `PeerHello` that is expected from a test node whose boot id is `life`.
     fn said(life: u64) -> PeerHello {
         PeerHello {
             boot_id: ProcessLife::new(life),
@@ -315,7 +325,7 @@ mod tests {
         }
     }
 
-    /// A node that was away when the rules were raised comes back with a binary of before.
+    /// A node was down while the cluster's version was raised, and comes back with an older binary.
     #[test]
     fn a_node_that_does_not_know_the_rules_in_force_is_refused() {
         let me = Identity {

@@ -1,14 +1,11 @@
-//! Manages all TCP connections of one shard: those of clients, and those of peers (shards of other nodes).
+//! Manages all TCP connections of one shard (an event loop thread): those of clients, and those of peers (shards of
+//! other nodes).
 //!
-//! After an optional TLS handshake, each side sends a *hello*, a fixed-size message that identifies it. Frames follow.
+//! A connection is either accepted or dialed. After an optional TLS handshake, each side sends a *hello*, a fixed-size
+//! message that identifies it. If the hello asks for another shard of this node, the socket is handed over to that
+//! shard. After the hellos, both sides send frames.
 //!
-//! ```text
-//!     accepted or dialed ──> TLS ──> hello ──> frames to and from the shard ──> close
-//!                                      │
-//!                                      └─> handover to the shard that the hello asks for
-//! ```
-//!
-//! `network` defines `Network`, which owns the connections. Most other files add an `impl Network` block for one
+//! `network` defines `Network`, which owns the connections. Many other files add an `impl Network` block for one
 //! concern. `outbox` holds the bytes that wait to be sent.
 
 pub(crate) mod admission;

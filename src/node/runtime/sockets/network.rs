@@ -1,15 +1,15 @@
-//! Defines `Network`, which owns all sockets of one shard and handles their I/O completions.
+//! Defines `Network`, which owns all sockets of one shard (an event loop thread) and handles their I/O completions.
 //!
 //! A connection begins with a *hello*, a message that identifies the sender as a client or as a peer (a shard of
-//! another node). After that, received bytes are split into frames and passed to the shard. Without TLS, complete
-//! frames are read directly from the shared receive buffers. The shard queues its output in the outbox, which is
-//! flushed at the end of each *turn* (one iteration of the event loop).
+//! another node). After that, received bytes are split into frames and passed to the shard's logic, which implements
+//! the trait `Core`. Without TLS, complete frames are read directly from the shared receive buffers. The shard queues
+//! its output in `outgoing`, which is flushed at the end of each *turn* (one iteration of the event loop).
 //!
 //! Invariants:
-//! * A connection has the same key in `connections` and in the outbox, because both tables see the same insertions and
+//! * A connection has the same key in `connections` and in `outgoing`, because both tables see the same insertions and
 //!   removals in the same order.
 //! * The shard gets one `on_client_closed` for each `on_client_open`, and one `on_peer_down` for each `on_peer_up`.
-//! * The slot of a connection is freed only when the kernel has completed all operations on its socket.
+//! * A connection is removed from `connections` only when the kernel has completed all operations on its socket.
 //! * A connected socket has a receive operation in flight, unless it is closed, its input has ended, or it waits in
 //!   `awaiting_buffer`.
 
@@ -41,8 +41,8 @@ use std::rc::Rc;
 pub(crate) struct NetworkLimits {
     /// The maximum number of clients. Operators count as clients, but may exceed this limit by `OPERATORS_RESERVED`.
     pub(crate) clients_max: usize,
-    /// The time allowed for connecting and exchanging hellos. A graceful close waits equally long for the other side to
-    /// close.
+    /// The time allowed for connecting and exchanging hellos. It also limits how long a graceful close waits for the
+    /// other side to close.
     pub(crate) handshake_timeout_ns: u64,
     /// The maximum total size of the incomplete frames of all clients.
     pub(crate) partial_bytes_max: usize,
@@ -60,14 +60,14 @@ pub(crate) struct Network {
     /// The sockets that wait to be handed over to other shards, each with its target.
     pub(crate) handovers: VecDeque<(ShardId, HandedSocket)>,
     pub(crate) connections: Slots<Connection>,
-    /// The outbox: a send queue for each connection.
+    /// The send queue of each connection.
     pub(crate) outgoing: Rc<RefCell<SendQueues>>,
-    /// The peers to be connected to, and when to dial each.
+    /// The peers with which this shard should have a connection, and when to dial each.
     pub(crate) links: PeerLinks,
     /// The name lookups that have completed, and have not been handled yet.
     pub(crate) resolved: Rc<RefCell<VecDeque<LookupResult>>>,
-    /// The times at which connections are checked, in ascending order. A check times out a hello, a graceful close, or
-    /// a client's incomplete frame.
+    /// The scheduled timeout checks, each with its time and its connection, earliest first. A check can end a
+    /// connection whose connect, hello, graceful close or incomplete frame takes too long.
     pub(crate) deadlines: VecDeque<(u64, Key)>,
     /// The number of connected clients, including operators.
     pub(crate) clients: usize,
@@ -92,7 +92,7 @@ pub(crate) struct Network {
     pub(super) probes: Probes,
 }
 
-/// The shard and the current time, which most methods of `Network` need.
+/// The shard's logic (`core`) and the current time, which most methods of `Network` need.
 pub(crate) struct CoreContext<'a, C> {
     pub(crate) core: &'a mut C,
     pub(crate) now_ns: u64,
@@ -138,7 +138,8 @@ impl Network {
         self.clients
     }
 
-    /// Registers a newly accepted socket and starts to receive its hello. Drops the socket if there is no slot for it.
+    /// Registers a newly accepted socket and starts to receive its hello. Drops the socket if the limit on connections
+    /// leaves no slot for it.
     pub(crate) fn on_accepted<C: Core>(
         &mut self,
         ring: &mut Ring,
@@ -176,7 +177,7 @@ impl Network {
         completion: Completion,
         context: &mut CoreContext<'_, C>,
     ) {
-        // One receive operation can complete many times. Only its last completion gives the operation back.
+        // One receive operation can complete many times. `completion.operation` is set only in its last completion.
         let armed = completion.operation.is_none();
         if let OperationOutput::Received(buffer) = completion.output {
             self.on_bytes(key, ring.received(&buffer), context);
@@ -196,10 +197,11 @@ impl Network {
             return;
         }
         if matches!(connection.phase, Phase::HandingOver(_)) {
-            // The receive was cancelled or has ended by itself. The target shard starts its own.
+            // The receive has ended, so the socket can move. Drop the operation first, because it holds a reference to
+            // the socket. The target shard starts its own receive.
             drop(completion.operation);
-            // A socket cannot move while a send is in flight, so the connection is closed in that case. The send can be
-            // the last part of the TLS handshake, if the other side sent its hello early.
+            // Close instead if the input has ended, or if a send is in flight, because a socket in use cannot move.
+            // Such a send can be the last part of the TLS handshake, if the other side sent its hello early.
             if matches!(completion.result, Ok(0)) || connection.is_sending {
                 self.close(key, context);
             } else {
@@ -208,13 +210,14 @@ impl Network {
             return;
         }
         match completion.result {
-            // The input has ended. Defer the close to `flush`, so that this turn can still answer the last requests.
+            // The input has ended. If a dialed peer hung up on TLS, `try_fall_back` may arrange a retry without TLS.
+            // The close is deferred to `flush`, so that this turn can still answer the last requests.
             Ok(0) => {
                 self.try_fall_back(key, false);
                 self.half_closed.push(key);
             }
             Ok(_) => self.arm_receive(ring, key),
-            // All shared receive buffers were in use. They are free again at the end of this turn.
+            // All shared receive buffers were in use. `flush` restarts the receive after buffers have been returned.
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
                 self.awaiting_buffer.push_back(key);
             }
@@ -344,6 +347,7 @@ impl Network {
         }
     }
 
+    /// Returns the keys of all connections.
     pub(crate) fn keys(&self) -> Vec<Key> {
         self.connections.iter().map(|(key, _)| key).collect()
     }
@@ -359,7 +363,7 @@ impl Network {
         key
     }
 
-    /// Schedules a check of the connection for one handshake timeout from now.
+    /// Schedules a timeout check of the connection at `now_ns + handshake_timeout_ns`.
     pub(crate) fn add_deadline(&mut self, key: Key, now_ns: u64) {
         self.deadlines
             .push_back((now_ns + self.limits.handshake_timeout_ns, key));
@@ -377,6 +381,8 @@ impl Network {
         self.receives += 1;
     }
 
+    /// Starts a send operation for `parts`, and encrypts them first if the connection has TLS. Does nothing if the
+    /// connection is closed.
     fn send(&mut self, ring: &mut Ring, key: Key, parts: Vec<SendPart>) {
         let connection = self
             .connections
@@ -398,6 +404,7 @@ impl Network {
         ring.start(Purpose::Send(key), send);
     }
 
+    /// Runs a scheduled timeout check. The connection's current phase determines what, if anything, has taken too long.
     fn on_deadline<C: Core>(
         &mut self,
         ring: &mut Ring,

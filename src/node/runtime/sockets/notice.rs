@@ -1,16 +1,16 @@
-//! Logs warnings about connections, with rate limits so that remote hosts cannot flood the log.
+//! Logs warnings (*notices*) about connections, with rate limits so that remote hosts cannot flood the log.
 //!
-//! Each shard logs each kind of warning at most once a second, except through `log_always`. Some warnings keep
-//! recurring, such as the refusal of a node that keeps dialing. `log_unless_repeated` logs those at exponentially
-//! growing intervals.
+//! Each shard (event loop thread) has its own `NoticeLog`. It logs each kind of warning at most once a second, except
+//! through `log_always`. Some warnings keep recurring, such as the refusal of a node that keeps dialing.
+//! `log_unless_repeated` logs those at exponentially growing intervals.
 
 use crate::runtime::clock::NS_PER_SECOND;
 use margay_engine::codes::Code;
 use std::collections::VecDeque;
 use std::fmt::Display;
 
-/// The initial time for which repetitions of a line are suppressed. It doubles each time the line is logged again, up
-/// to `PAUSE_NS_MAX`.
+/// The initial *pause* of a line, which is the time for which its repetitions are suppressed. The pause doubles, up to
+/// `PAUSE_NS_MAX`, while the line keeps recurring.
 const PAUSE_NS_MIN: u64 = 30 * NS_PER_SECOND;
 const PAUSE_NS_MAX: u64 = 900 * NS_PER_SECOND;
 /// The maximum number of lines that are remembered to detect repetitions. Beyond that, the oldest line is forgotten,
@@ -25,17 +25,17 @@ pub(crate) enum NoticeKind {
     ForeignProtocol,
     /// A hello (the first message of a connection) was refused, by this node or by the other side.
     HelloRefused,
-    /// One side has refused the other's TLS, or its lack of TLS.
+    /// One side has refused the other's TLS handshake or certificate, or has refused a connection without TLS.
     TlsRefused,
     /// No hello came in time, or the connection could not be handed over to its shard in time.
     SlowHello,
     /// A frame is damaged, invalid or too long, or a hello is damaged.
     BrokenFrames,
-    /// The kernel of a client still sends acknowledgements, but the client does not read its data.
+    /// A client's kernel still acknowledges TCP segments, but the client does not read from its socket.
     ClientDoesNotRead,
-    /// The kernel of another node still sends acknowledgements, but that node does not read its data.
+    /// Another node's kernel still acknowledges TCP segments, but the node does not read from its socket.
     PeerDoesNotRead,
-    /// The unsent responses of all clients exceed their limit, and this client reads slowest.
+    /// The unsent responses of all clients together exceed their limit, so the slowest reader was disconnected.
     TooMuchUnread,
     /// A client did not complete a frame in time, or incomplete frames take too much memory.
     FrameUnfinished,
@@ -45,7 +45,7 @@ pub(crate) enum NoticeKind {
     PeerUnreachable,
     /// Accepting a connection has failed.
     AcceptFailed,
-    /// The other side of a connection no longer acknowledges anything.
+    /// The remote host has disappeared: it no longer acknowledges TCP segments.
     Vanished,
     /// The host name of another node does not resolve.
     NameUnresolved,
@@ -123,7 +123,8 @@ struct RecentLine {
     pause_ns: u64,
 }
 
-/// The rate limit of each kind of warning, and the recently logged lines, newest first.
+/// The rate-limited log. Field 0 holds the rate limit of each `NoticeKind`. Field 1 holds the recently logged lines,
+/// newest first.
 pub(crate) struct NoticeLog([RateLimit; NoticeKind::COUNT], VecDeque<RecentLine>);
 
 impl NoticeLog {
@@ -131,8 +132,8 @@ impl NoticeLog {
         Self([RateLimit::default(); NoticeKind::COUNT], VecDeque::new())
     }
 
-    /// Logs a line regardless of the rate limit. This is for events that unknown hosts cannot cause, and that do not
-    /// repeat quickly.
+    /// Logs a line regardless of the rate limit. Use it only for events that are rare, and that an unknown host cannot
+    /// trigger.
     pub(crate) fn log_always(&mut self, kind: NoticeKind, now_ns: u64, detail: &dyn Display) {
         self.0[kind as usize].next_ns = now_ns;
         let is_logged = self.log(kind, now_ns, detail);
@@ -158,8 +159,11 @@ impl NoticeLog {
         )
     }
 
-    /// Logs a line, unless a line with the same `key` was logged recently, or the rate limit applies. Returns whether
+    /// Logs a line, unless a line with the same `key` is still in its pause, or the rate limit applies. Returns whether
     /// the line was logged.
+    ///
+    /// If less than twice the pause has passed since the line was last logged, the pause doubles. Otherwise it starts
+    /// again at `PAUSE_NS_MIN`.
     pub(crate) fn log_unless_repeated(
         &mut self,
         kind: NoticeKind,

@@ -1,22 +1,19 @@
-//! Implements the shard's `Outbox` trait with a send queue for each connection.
+//! Implements the shard's `Outbox` trait with a send queue for each connection. A connection leads to a client or to a
+//! *peer* (a shard of another node).
 //!
-//! The output of a *turn* (one iteration of the shard's event loop) is collected in the queues and flushed at the end
-//! of the turn, so that many frames share one send operation. The receivers are clients and peers (shards of other
-//! nodes).
+//! The queues are flushed at the end of each *turn* (one iteration of the shard's event loop), so that many frames
+//! share one send operation. Frames are copied into the queue. Large slices of log records are the exception: the queue
+//! only holds a reference to them until they are sent.
 //!
-//! ```text
-//!     send_client, send_peer      copy the bytes to the end of the queue
-//!     send_peer_records           copies small log records; for large ones, holds the slice until it is sent
-//!
-//!     queue   [ bytes | records | bytes ] ── flush ──> one send in flight ── completion ──> next flush
-//! ```
+//! A connection's *backlog* is the number of its bytes that are queued or being sent.
 //!
 //! Invariants:
 //! * A connection has at most one send in flight, so its bytes are sent in order.
-//! * The total *backlog* (bytes queued or being sent) of all clients is limited. Beyond the limit, the slowest reader
-//!   is disconnected. Before that, `has_capacity` applies backpressure: the shard replaces large responses with
-//!   refusals that make the client retry later.
+//! * The total backlog of all clients is limited. Beyond the limit, the slowest reader is disconnected.
 //! * The backlog of a peer is not limited here. It is reported to the shard, which limits it.
+//!
+//! For backpressure, the shard can ask `has_capacity` before it sends to a client. If there is no capacity, the shard
+//! delays the data or tells the client to retry later.
 
 use crate::runtime::kernel::operation::SendPart;
 use crate::runtime::kernel::ring::SEND_PARTS_MAX;
@@ -35,7 +32,8 @@ use std::rc::Rc;
 /// The receiver of the bytes in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Recipient {
-    /// A client, an operator, or a connection that is not established yet. Their backlogs share one limit.
+    /// A client, an operator's tool, or a connection that is not established yet. All of them count as clients for the
+    /// backlog limits.
     #[default]
     Client,
     /// A peer. The shard limits its backlog.
@@ -51,7 +49,7 @@ pub(crate) struct Queue {
     parts: Vec<SendPart>,
     queued_bytes: u64,
     sending_bytes: u64,
-    /// The time since which the backlog has made no progress: when it became non-empty, or when a send last completed.
+    /// The time at which the backlog became non-empty or a send last completed, whichever is later.
     since_ns: u64,
     /// An empty buffer from an earlier send, kept for reuse.
     spare: Vec<u8>,
@@ -75,8 +73,8 @@ pub(crate) enum QueueAction {
 }
 
 impl Queue {
-    /// Copies `bytes` to the end of the queue. `spares_bytes` is the total capacity of all queues' spare buffers, which
-    /// shrinks if this queue's spare buffer is put to use.
+    /// Copies `bytes` to the end of the queue. If that needs a new part, takes the queue's spare buffer, and subtracts
+    /// its capacity from `spares_bytes`, the total for all queues.
     fn append(&mut self, bytes: &[u8], spares_bytes: &mut usize) {
         if !matches!(self.parts.last(), Some(SendPart::Bytes(_))) {
             *spares_bytes -= self.spare.capacity();
@@ -89,6 +87,7 @@ impl Queue {
         self.queued_bytes += bytes.len() as u64;
     }
 
+    /// Appends log records. Copies a small slice, and queues a large one without copying it.
     fn append_records(&mut self, records: Slice, spares_bytes: &mut usize) {
         if records.len() <= COPIED_RECORDS_BYTES_MAX {
             self.append(&records, spares_bytes);
@@ -122,7 +121,8 @@ impl Queue {
         }
     }
 
-    /// Takes the parts for the next send, and adds checksums to their frames if those are enabled.
+    /// Takes the parts for the next send. If checksums are enabled, adds them to the frames. Parts that hold log
+    /// records stay unchanged.
     fn take_parts(&mut self) -> Vec<SendPart> {
         let count = self.parts.len().min(SEND_PARTS_MAX);
         let remainder = self.parts.split_off(count);
@@ -142,8 +142,8 @@ impl Queue {
     }
 }
 
-/// While the total backlog of all clients exceeds half of `clients_bytes_max`, each client may use only
-/// `client_bytes_max / CROWDED_DIVISOR`. This keeps slow readers from holding up the other clients.
+/// The factor by which the backlog limit of each client is divided while the total backlog exceeds half of
+/// `clients_bytes_max`. This keeps slow readers from using up the capacity of the other clients.
 const CROWDED_DIVISOR: u64 = 8;
 
 /// The limits on the unsent bytes of clients.
@@ -164,14 +164,14 @@ impl BacklogLimits {
     };
 }
 
-/// The send queues of all connections of a shard, and the shard's other output: its list of peers, and its messages to
-/// other shards.
+/// All pending output of a shard: the send queues of its connections, its messages to the other shards of this node,
+/// and its latest list of peers to connect to.
 pub(crate) struct SendQueues {
     queues: Slots<Queue>,
     dirty: DirtyQueues,
     /// The established connection of each peer.
     peers: BTreeMap<PeerId, Key>,
-    /// A new list of peers to connect to, which the network has not taken yet.
+    /// A new list of peers to connect to, until `take_wanted_peers` fetches it.
     wanted_peers: Option<Vec<PeerAddress>>,
     /// The messages that wait to be put into the mailboxes of this node's other shards, in order.
     siblings: BTreeMap<ShardId, VecDeque<SiblingMessage>>,
@@ -180,7 +180,7 @@ pub(crate) struct SendQueues {
     /// The total capacity of the queues' spare buffers.
     spares_bytes: usize,
     limits: BacklogLimits,
-    /// The time of the latest flush, in nanoseconds.
+    /// The time that was last passed to `client_to_evict`. It serves as the current time for the backlog timers.
     now_ns: u64,
 }
 
@@ -205,7 +205,8 @@ impl SendQueues {
         self.queues.insert(Queue::default())
     }
 
-    /// Removes the queue of a connection on which the kernel has completed all operations.
+    /// Removes the queue of a connection. Call this only after the kernel has completed all operations on the
+    /// connection.
     pub(crate) fn remove(&mut self, key: Key) {
         self.discard_queued(key);
         if let Some(queue) = self.queues.remove(key) {
@@ -231,7 +232,8 @@ impl SendQueues {
         }
     }
 
-    /// Enables checksums for the frames that are appended to this connection from now on.
+    /// Enables checksums for the frames that are appended to this connection from now on. The bytes that are already
+    /// queued get none.
     pub(crate) fn begin_checksums(&mut self, key: Key) {
         if let Some(queue) = self.queues.find_mut(key) {
             let waiting = queue.parts.iter().map(|part| part.bytes().len());
@@ -345,8 +347,8 @@ impl SendQueues {
 
     /// Keeps a buffer for the next send of its connection, unless the buffer is too large.
     ///
-    /// If the spare buffers of all connections would exceed their limit, most of them belong to idle connections. All
-    /// are then freed, and busy connections soon have a spare buffer again.
+    /// If the total capacity of the spare buffers would exceed its limit, first frees all of them. Most are likely to
+    /// belong to idle connections, and a busy connection gets a new one after its next send.
     fn keep_spare_buffer(&mut self, key: Key, mut buffer: Vec<u8>) {
         if buffer.capacity() > KEPT_SEND_BUFFER_BYTES_MAX {
             return;
@@ -365,8 +367,9 @@ impl SendQueues {
         }
     }
 
-    /// Passes the messages for other shards to `deliver`, which gives a message back if the target's mailbox is full.
-    /// That message and the later ones for the same shard are retried in the next turn.
+    /// Passes the messages for this node's other shards (*siblings*) to `deliver`. If the target's mailbox is full,
+    /// `deliver` returns the message. That message and the later ones for the same shard stay queued until the next
+    /// call.
     pub(crate) fn deliver_to_siblings(
         &mut self,
         mut deliver: impl FnMut(ShardId, SiblingMessage) -> Result<(), SiblingMessage>,
@@ -561,7 +564,7 @@ mod tests {
         assert!(outbox.has_capacity(connection(key), 100));
     }
 
-    /// Four clients of whom nobody reads: the limit of all is reached before anybody's own.
+    /// Four clients do not read, so their total backlog exceeds the shared limit.
     #[test]
     fn when_too_much_waits_for_all_whoever_held_most_for_longest_goes() {
         let (outgoing, mut outbox, first) = connected(100);
@@ -593,7 +596,7 @@ mod tests {
         assert!(victim(1_000).is_some_and(|key| key != keys[0] && key != peer));
     }
 
-    /// Each client once got much, and is silent now.
+    /// Each client receives one large answer, and is idle afterwards.
     #[test]
     fn buffers_of_silent_connections_are_given_back() {
         let (outgoing, mut outbox, _) = connected(u64::from(u32::MAX));
@@ -614,7 +617,7 @@ mod tests {
         }
     }
 
-    /// The kernel sends in the order in which it is asked: a turn appends for followers first, then for clients.
+    /// The order matters, because the kernel starts sends in the order in which they are submitted.
     #[test]
     fn what_followers_wait_for_leaves_before_answers() {
         let (outgoing, mut outbox, client) = connected(100);

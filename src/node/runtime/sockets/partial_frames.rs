@@ -1,11 +1,14 @@
-//! Limits the memory and the time that clients can spend on incomplete frames.
+//! Limits the memory and the time that clients can spend on *partial frames*, of which only the beginning has arrived.
 //!
-//! An incomplete frame takes memory before any request has been accepted, and any host may be able to connect as a
-//! client. So all incomplete frames share a memory limit. In addition, each frame must keep making progress, and must
-//! complete within a time limit. A large frame on a slow link is still fine.
+//! A partial frame takes memory before any request has been accepted, and the client may be an untrusted host. So there
+//! are three limits:
 //!
-//! The checks are cheap. Each received piece only updates a byte count and timestamps. The time limits are checked
-//! periodically, at intervals of `handshake_timeout_ns`.
+//! * The partial frames of all clients together may use `partial_bytes_max` bytes.
+//! * A client may pause for `frame_pause_ns` within a frame.
+//! * A frame must be complete after `FRAME_TIME_MAX`.
+//!
+//! The memory limit is checked when data arrives. The two time limits are checked at intervals of
+//! `handshake_timeout_ns`.
 
 use super::connection::Phase;
 use super::network::{CoreContext, Network};
@@ -16,10 +19,12 @@ use crate::runtime::limits::FRAME_TIME_MAX;
 use crate::runtime::slots::Key;
 
 impl Network {
-    /// Updates the accounting after a client's connection has received a piece of data, and enforces the memory limit.
+    /// Updates the accounting of partial frames after data from a client has been processed, and enforces the memory
+    /// limit.
     ///
-    /// `before` is the number of bytes that were buffered before the piece arrived. `bytes_if_same_frame` is `before`
-    /// plus the size of the piece. If that many bytes are buffered now, the piece only continued the same frame.
+    /// `before` is the size of the client's partial frame before the data arrived. `bytes_if_same_frame` is `before`
+    /// plus the size of the data. If the partial frame has any other size now, it is a new frame, and its timer starts
+    /// again.
     pub(crate) fn on_client_bytes<C: Core>(
         &mut self,
         key: Key,
@@ -49,8 +54,8 @@ impl Network {
         }
     }
 
-    /// Checks a client when its deadline expires. Closes the connection if its incomplete frame has stalled or has
-    /// taken too long, and otherwise schedules another check while a frame is incomplete.
+    /// Performs the periodic check of a client's time limits. Closes the connection if its partial frame has stalled or
+    /// is too old. Otherwise schedules the next check, unless the client has no partial frame any more.
     pub(crate) fn check_frame_progress<C: Core>(
         &mut self,
         key: Key,
@@ -74,8 +79,8 @@ impl Network {
         }
     }
 
-    /// Closes connections until the incomplete frames are within the memory limit. The client with the greatest product
-    /// of buffered bytes and frame age is closed first.
+    /// Closes connections until the partial frames are within the memory limit. The client with the greatest product of
+    /// buffered bytes and frame age is closed first.
     fn enforce_partial_frames_limit<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         while self.partial_bytes > self.limits.partial_bytes_max {
             let clients = self.connections.iter();
@@ -97,6 +102,7 @@ impl Network {
         }
     }
 
+    /// Logs that a client's partial frame has exceeded a limit, and closes the connection.
     fn close_unfinished<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
         let client = self.remote_label(key);
         self.notices

@@ -1,31 +1,24 @@
-//! Decides when to dial each peer (a shard of another node) that this shard wants to be connected to. This file does no
-//! I/O.
+//! Decides when a shard dials its *peers*, the shards of other nodes. This file does no I/O.
+//!
+//! The shard supplies a list of *wanted* peers, to which it should be connected. Each has a *link*, which normally goes
+//! through the states `Waiting`, `Resolving`, `Dialing` and `Up`. A connection is `Up` once both sides have accepted
+//! each other's *hello*, the first message, which identifies the sender. If the peer dials this shard, the link can go
+//! to `Up` from any state.
+//!
+//! After a failed attempt or a lost connection, the link returns to `Waiting` for a back-off. The back-off doubles with
+//! each failure, and is reset by a success. It has jitter, so that nodes do not all retry at the same time.
 //!
 //! Of two nodes, the one with the smaller id normally dials. The node with the greater id dials in two cases:
 //!
-//! * It dials each new peer once, for example after its own start. The other node may have backed off so far that its
-//!   next attempt is late, and a restarted replica must query the other members of its group before it votes.
-//! * After that, it redials only the other node's first shard, and slowly. The other node may not know this node, or
-//!   may not know its address.
-//!
-//! ```text
-//!                     due                 address            hellos exchanged
-//!     Waiting(until) ─────> Resolving ──────────────> Dialing ──────────────────> Up
-//!        ^                      │                        │                         │
-//!        ├── back-off doubles ──┴── failed or refused ───┘                         │
-//!        └── back-off starts at its minimum ────────────────────────── lost ───────┘
-//!
-//!     any state ── the peer dials, and this shard accepts its hello (first message) ──> Up
-//! ```
+//! * It dials each new peer once, for example after its own start. A restarted replica must query the other members
+//!   before it votes, and should not have to wait for the other node's long back-off.
+//! * Later it dials only the other node's first shard, at long intervals. This helps if the other node does not know
+//!   this node or its address.
 //!
 //! Each attempt starts a lookup of the peer's host name unless one is in progress, because the peer may have moved. But
-//! the name service may be down too, so an attempt waits for the lookup only if no address is known. Otherwise it uses
-//! the address found since the previous attempt, or else the peer's last address. The peer's hello shows whether the
-//! right node has answered. If a peer connects before its address is known, its name is looked up while it is
-//! connected.
-//!
-//! The back-off has jitter, so that nodes that lost their connections at the same time do not all retry at the same
-//! time.
+//! DNS may be down too, so an attempt waits for the lookup only if no address is known. Otherwise it uses the result of
+//! a lookup that has completed since the previous attempt, or else the peer's last known address. An outdated address
+//! is harmless, because the hello shows whether the right node has answered.
 //!
 //! The list of links also contains *probes*, short connections that check which process answers at an address (see
 //! `probes`).
@@ -46,7 +39,7 @@ use std::net::SocketAddr;
 enum State {
     /// There is no connection. The next attempt is not due before `until_ns`.
     Waiting { until_ns: u64 },
-    /// An attempt is due. It waits for a name lookup if no address is known.
+    /// An attempt has begun, but has no socket yet. If no address is known, it waits here for the name lookup.
     Resolving,
     /// This shard is connecting, or waits for the peer's hello.
     Dialing(Key),
@@ -56,16 +49,17 @@ enum State {
 
 /// The connection state and the dialing history of one peer.
 struct Link {
-    /// The peer's identity and its address in the cluster, which may be a host name.
+    /// The peer's identity and its configured address, which may be a host name.
     wanted: PeerAddress,
     state: State,
     back_off_ns: u64,
     /// The address of the current or latest attempt.
     dialed: Option<SocketAddr>,
-    /// The socket address at which the peer was last dialed successfully. If there is none, it is the address that the
-    /// peer's name resolved to while the peer was connected.
+    /// The peer's last known socket address. It is set when a dial succeeds. If the peer connects first, it comes from
+    /// a name lookup.
     last: Option<SocketAddr>,
-    /// Whether the peer has connected while its address was unknown, and the lookup of its name has yet to be started.
+    /// Whether `take_unresolved` has yet to start a name lookup, because the peer connected while its socket address
+    /// was unknown.
     lacks_address: bool,
     /// The address that the peer's name has resolved to since the latest attempt began.
     found: Option<SocketAddr>,
@@ -73,7 +67,7 @@ struct Link {
     is_lookup_pending: bool,
     /// Whether the peer has never been dialed or connected.
     is_new: bool,
-    /// The reasons for failures that were logged since the peer was last connected.
+    /// The failure reasons that have been logged since the peer was last connected.
     logged_reasons: Vec<String>,
     /// The time since which the peer has refused every attempt.
     refuses_since_ns: Option<u64>,
@@ -84,7 +78,7 @@ struct Link {
 /// A peer to dial now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DueDial {
-    /// The peer's identity and its address in the cluster, which may be a host name.
+    /// The peer's identity and its configured address, which may be a host name.
     pub(crate) wanted: PeerAddress,
     /// The socket address to dial, or `None` if the name must be resolved first.
     pub(crate) address: Option<SocketAddr>,
@@ -99,7 +93,8 @@ pub(crate) enum LookupUse {
     Awaited,
     /// The result is saved for the next attempt.
     ForLater,
-    /// No attempt needs the result, because the peer is connected or no longer wanted.
+    /// No attempt needs the result, because the peer is connected or no longer wanted. A connected peer that has no
+    /// known address still stores it.
     Unneeded,
 }
 
@@ -124,8 +119,8 @@ impl PeerLinks {
         }
     }
 
-    /// Replaces the list of peers. Returns the connections to peers that are no longer listed, or whose address or data
-    /// directory has changed.
+    /// Replaces the list of wanted peers. Returns the connections to peers that are no longer listed, or whose address
+    /// or incarnation (the id of their data directory) has changed.
     pub(crate) fn set_peers(
         &mut self,
         wanted: Vec<PeerAddress>,
@@ -150,7 +145,7 @@ impl PeerLinks {
         keys.map(StaleConnection).collect()
     }
 
-    /// Returns the addresses of all peers, excluding probes.
+    /// Returns the identities and addresses of all wanted peers, excluding probes.
     pub(crate) fn wanted(&self) -> Vec<PeerAddress> {
         let wanted = self.links.values().map(|link| link.wanted.clone());
         wanted.filter(|it| !is_probe(it.peer)).collect()
@@ -161,7 +156,7 @@ impl PeerLinks {
         self.links.get(&peer)?.state.connection()
     }
 
-    /// Returns the identity and the cluster address of a peer, or `None` if the peer is not wanted.
+    /// Returns the identity and the configured address of a peer, or `None` if the peer is not wanted.
     pub(crate) fn address_of(&self, peer: PeerId) -> Option<&PeerAddress> {
         self.links.get(&peer).map(|link| &link.wanted)
     }
@@ -176,8 +171,11 @@ impl PeerLinks {
         self.take_due_of(None, now_ns)
     }
 
-    /// Returns the links to dial now, and marks their attempts as begun. `me` is this node's id. If it is `None`, only
-    /// probes are returned.
+    /// Returns the links to dial now, and marks their attempts as begun. `me` is this node's id, or `None` to select
+    /// only probes.
+    ///
+    /// A link is normally due at `until_ns`. A repeated probe waits longer. So does a link to a node with a smaller id,
+    /// because that node is expected to dial.
     fn take_due_of(&mut self, me: Option<NodeId>, now_ns: u64) -> Vec<DueDial> {
         let due = self.links.values_mut().filter(|link| {
             let State::Waiting { until_ns } = link.state else {
@@ -209,8 +207,9 @@ impl PeerLinks {
         .collect()
     }
 
-    /// Returns the peers that have connected to this node while their address was unknown, each only once. The caller
-    /// looks up their names now, because the name service may be down by the time the connections are lost.
+    /// Returns the peers that connected to this node while their socket address was unknown. Each is returned once, and
+    /// the caller must start a lookup of its name. Waiting until the connection is lost would be risky, because DNS may
+    /// be down by then.
     pub(crate) fn take_unresolved(&mut self) -> Vec<PeerAddress> {
         let unknown = self.links.values_mut().filter_map(|link| {
             let is_due = std::mem::take(&mut link.lacks_address)
@@ -235,7 +234,8 @@ impl PeerLinks {
         })
     }
 
-    /// Returns the address of a peer if a failure has been logged since the peer was last connected.
+    /// Returns the peer's configured address if its current outage has been logged. Returns `None` if no failure has
+    /// been logged since the peer was last connected.
     pub(crate) fn logged_outage_address(&self, peer: PeerId) -> Option<&str> {
         let link = self.links.get(&peer)?;
         (!link.logged_reasons.is_empty()).then_some(link.wanted.address.as_str())
@@ -288,8 +288,8 @@ impl PeerLinks {
     /// Records that the peer has refused the current attempt. Returns whether it has refused every attempt for at least
     /// `REFUSAL_GRACE`.
     ///
-    /// A short period of refusals is normal, because a starting node may not know its cluster or its peers yet. An
-    /// attempt that fails without a refusal resets the period, so the time for which the peer was down does not count.
+    /// A short period of refusals is normal, because a starting node may not know its cluster or its peers yet. If an
+    /// attempt fails in another way, for example because the peer is down, the period starts again.
     pub(crate) fn on_refused(&mut self, peer: PeerId, now_ns: u64) -> bool {
         self.links.get_mut(&peer).is_some_and(|link| {
             link.is_refused = true;
@@ -414,7 +414,7 @@ mod tests {
         links
     }
 
-    /// The smaller one may wait for up to a second, because it has tried in vain for long.
+    /// The node with the smaller id may not dial for up to a second, because its back-off has grown.
     #[test]
     fn the_greater_id_dials_soon_after_its_start_and_then_slowly() {
         let mut links = links(&[1, 2]);
@@ -470,7 +470,7 @@ mod tests {
         assert_eq!(links.take_due(NodeId::new(1), now + REDIAL_MIN_NS).len(), 1);
     }
 
-    /// A name service that is lost together with a peer must not keep it away, for however long it says nothing.
+    /// A lookup that never completes, for example because DNS is down, must not prevent redialing.
     #[test]
     fn a_peer_that_was_lost_is_dialed_where_it_was_until_its_name_says_where_it_is() {
         let mut links = links(&[2]);
@@ -500,7 +500,7 @@ mod tests {
         assert_eq!((due.address, due.needs_lookup), (Some(place(2)), true));
     }
 
-    /// At a bootstrap either node may be the first to dial.
+    /// When a cluster is created, either node may be the first to dial.
     #[test]
     fn a_peer_that_has_dialed_first_is_dialed_where_its_name_led_then() {
         let mut links = links(&[2]);

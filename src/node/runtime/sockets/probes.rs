@@ -6,17 +6,19 @@
 //! answers at the node's address in that table. Three kinds of address are probed:
 //!
 //! * **This node's own address.** If this process answers, the address is not probed again. If another process answers
-//!   as this node, this process exits. In any other case, the node's first shard repeats the probe later, because the
-//!   port may be forwarded.
-//! * **A given-up node**, which an operator has excluded from the cluster in a forced recovery (continuing without a
-//!   quorum). If that node answers, the probe normally sends it the table of nodes, which makes it exit.
-//! * **A contested node**, in whose name two processes connect. The shard keeps the process that answers at the node's
-//!   address, and refuses the other.
+//!   as this node, this process exits. Any other result proves nothing, for example if the port is forwarded. The
+//!   node's first shard then repeats the probe later.
+//! * **The address of a given-up node.** An operator has excluded such a node in a *forced recovery*, which lets the
+//!   cluster continue without a quorum. If the node answers, it is normally sent the table of nodes. It then sees that
+//!   it was excluded, and exits.
+//! * **The address of a contested node.** Two processes claim to be that node. The shard accepts the process that
+//!   answers at the address, and refuses the other.
 //!
-//! A probe is represented as a peer whose shard is [`ShardId::ANY`]. It is dialed like a real peer (a shard of another
-//! node), but never becomes an established connection. A shard dials no real peer until the first probe of its own
-//! address has ended, or `FIRST_PROBE_WAIT` has passed. This keeps a copy out of the cluster while the original is
-//! reachable.
+//! A probe is dialed like a *peer* (a shard of another node), but has the shard id [`ShardId::ANY`], and never becomes
+//! an established connection.
+//!
+//! When a shard has learned its own address, it delays dialing real peers until the first probe of that address has
+//! ended, but for at most `FIRST_PROBE_WAIT`. This keeps a copy out of the cluster while the original is reachable.
 
 use crate::runtime::clock::nanoseconds;
 use crate::runtime::limits::{FIRST_PROBE_WAIT, LOCATIONS_POLL_INTERVAL};
@@ -42,7 +44,8 @@ pub(super) struct Probes {
     /// * An unexpected node has answered at the address of a given-up node.
     /// * `must_withhold_table` applies.
     settled: Vec<PeerAddress>,
-    /// The time until which dialing real peers waits for the first probe. It is `None` until that probe is scheduled.
+    /// The time before which no real peer is dialed. It is `None` until the first probe of this node's own address is
+    /// scheduled, and 0 once that probe has ended.
     peers_wait_until_ns: Option<u64>,
     /// The time at which `locations` is due to be fetched again.
     next_refresh_ns: u64,
@@ -59,7 +62,7 @@ impl Probes {
         self.next_refresh_ns <= now_ns
     }
 
-    /// Ends the periodic refresh of the links, so that nothing more is dialed. Called when the shard stops.
+    /// Ends the periodic fetching of the `NodeLocations`. Called when the shard stops.
     pub(super) fn stop(&mut self) {
         self.next_refresh_ns = u64::MAX;
     }
@@ -85,18 +88,18 @@ impl Probes {
 
     /// Returns whether `probed` is a given-up node that should be sent the table of nodes.
     ///
-    /// Returns `false` if this node was ever moved to another address. This node could then be a copy on which an
-    /// operator has rehearsed a forced recovery. Its table would make the real nodes exit, because they would mistake
-    /// the copy for their peer.
+    /// Returns `false` if this node was ever moved to another address. It could then be a copy that an operator has
+    /// started elsewhere, to rehearse a forced recovery. The copy's table lists real nodes as given up, and would make
+    /// them exit.
     pub(super) fn should_send_table(&self, probed: &PeerAddress) -> bool {
         self.locations.given_up.contains(probed) && !self.locations.is_moved
     }
 
-    /// Returns whether `probed` is a given-up node that must not be sent the table of nodes, given its answering
-    /// `hello`.
+    /// Returns whether `probed` is a given-up node that is too old to be sent the table of nodes safely. `hello` is its
+    /// first message, which shows its version.
     ///
-    /// That is the case if any node was ever moved, and the given-up node runs an older binary (one without frame
-    /// checksums). Such a binary believes any table, even one from a copy of a node.
+    /// A binary from before frame checksums accepts any table, even one from a copy of a node. A copy has to be moved
+    /// to another address, so the table is withheld only if some node was ever moved.
     pub(super) fn must_withhold_table(&self, probed: &PeerAddress, hello: &Hello) -> bool {
         self.locations.given_up.contains(probed)
             && self.locations.has_moves
@@ -132,8 +135,9 @@ impl Probes {
         };
         let until_ns = now_ns + nanoseconds(FIRST_PROBE_WAIT);
         let is_first = now_ns < *self.peers_wait_until_ns.get_or_insert(until_ns);
-        // A probe can make a given-up node exit, so a process probes such nodes only after it has answered at its own
-        // address. The shard restricts the list further: see its `node_locations`.
+        // A probe can make a given-up node exit, so a copy must not send one. Probe given-up nodes only after this
+        // process has answered at its own address, which proves that it is the real node. The shard restricts the list
+        // further: see its `node_locations`.
         let probed = match self.settled.contains(own) {
             true => given_up.as_slice(),
             false if is_first || shard == ShardId::FIRST => std::slice::from_ref(own),

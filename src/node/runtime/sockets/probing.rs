@@ -11,9 +11,11 @@ use margay_engine::shard::PeerAddress;
 use margay_wire::Hello;
 
 impl Network {
-    /// Updates `links` to match the peers (shards of other nodes) and probes that the shard currently wants. Closes the
-    /// connections that are no longer wanted. Also closes the connection to a peer whose node has moved to a new
-    /// address since, or at whose address another process answers.
+    /// Updates `links` to the peers (shards of other nodes) and probes that the shard currently wants, and closes all
+    /// connections that it no longer wants.
+    ///
+    /// Also closes the connections to the peers in `moved_away`. Such a peer is outdated or a copy: its node has moved
+    /// to a new address, or another process answers at the node's address.
     pub(super) fn refresh_links<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         let locations = context.core.node_locations();
         let moved_away = locations
@@ -28,8 +30,8 @@ impl Network {
         }
     }
 
-    /// Handles the `hello` with which a process has answered the probe of the address `probed`, and closes the
-    /// connection.
+    /// Handles the answer to a probe of the address `probed`, and closes the connection. `hello` is the first message
+    /// of the answering process, and identifies it.
     pub(super) fn on_probed<C: Core>(
         &mut self,
         key: Key,
@@ -40,7 +42,8 @@ impl Network {
         let me = context.core.identity();
         let is_own = probed.incarnation == me.incarnation;
         let is_expected = hello.sender == probed.incarnation && hello.cluster == me.cluster;
-        // `settle` means that the address needs no more probes.
+        // An *incarnation* identifies a node's data directory, so a copy has the same one as the original. `hello.life`
+        // is the boot id, which differs for each process.
         match (is_own, is_expected) {
             (true, true) if hello.life != me.boot_id => {
                 let (node, address) = (me.node, &probed.address);

@@ -1,10 +1,10 @@
 //! Processes the bytes that arrive on a socket: an optional TLS handshake, the *hello* (96 bytes that identify the
-//! sender), and then frames.
+//! sender), and then frames. The sender is a client or a *peer* (a shard of another node).
 //!
 //! Until the hello is complete, only the handshake and the hello itself are buffered. Complete frames are passed to the
 //! shard without being copied again. An incomplete frame is buffered by the connection's `Splitter`. For a client, that
-//! buffer grows with the bytes that have arrived and not with the announced length, so a false length cannot waste
-//! memory.
+//! buffer grows only as bytes arrive, so announcing a false length cannot waste memory. For a peer, the announced
+//! length is trusted and reserved at once.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};
@@ -56,7 +56,8 @@ impl Network {
         }
     }
 
-    /// Processes bytes that arrived unencrypted or have been decrypted. The connection may already be gone.
+    /// Processes bytes that arrived unencrypted or have been decrypted. Completes the hello first, if it is still
+    /// awaited. Does nothing if the connection no longer exists.
     pub(crate) fn on_plaintext<C: Core>(
         &mut self,
         key: Key,
@@ -75,7 +76,12 @@ impl Network {
         }
     }
 
-    /// Processes the plaintext that follows the hello, according to the connection's phase.
+    /// Processes the plaintext that follows the hello, according to the connection's phase:
+    ///
+    /// * The frames of a client or a peer are passed to the shard.
+    /// * While the connection is being handed over to another shard, the bytes are buffered for that shard.
+    /// * A closing connection to another node may still deliver an *introduction*, that node's list of cluster members.
+    /// * In all other cases, the bytes are dropped.
     pub(crate) fn on_frame_bytes<C: Core>(
         &mut self,
         key: Key,
@@ -169,8 +175,8 @@ impl Network {
             .phase = phase;
     }
 
-    /// Returns a name for the other side, for log lines: the cluster address of another node, or else the socket
-    /// address.
+    /// Returns a name for the other side, for log lines. That is the configured address of a peer, or else the socket
+    /// address. If neither is known, returns "gone".
     pub(crate) fn remote_label(&self, key: Key) -> String {
         let Some(connection) = self.connections.find(key) else {
             return "gone".to_owned();
@@ -188,9 +194,11 @@ impl Network {
         remote.map_or_else(|| "gone".to_owned(), |address| address.to_string())
     }
 
-    /// Logs that the other side has vanished or does not read, if `error` shows that the kernel gave up on the
-    /// connection. The kernel reports that error only once, to either the send or the receive, so both call this
-    /// function.
+    /// Logs a notice if `error` shows that the kernel gave up on the connection. The notice says whether the remote
+    /// host has vanished, or is alive but does not read.
+    ///
+    /// The kernel reports such an error only once, to either the send or the receive operation. So the handlers of both
+    /// call this function.
     pub(crate) fn log_vanished(&mut self, key: Key, error: &io::Error, now_ns: u64) {
         if !listener::is_vanished(error) {
             return;

@@ -1,4 +1,4 @@
-//! Restarts the receive operations that failed because all shared receive buffers were in use.
+//! Restarts *starved* receive operations, which failed because all shared receive buffers were in use.
 //!
 //! The connections are served in FIFO order, and only as many at a time as there are buffers. If all were restarted at
 //! once, they would compete for the same buffers again, and the cost would be quadratic in their number.
@@ -17,8 +17,9 @@ impl Network {
             let phase = self.connections.find(key).map(|found| &found.phase);
             if phase.is_some_and(|phase| !matches!(phase, Phase::Closed)) {
                 self.arm_receive(ring, key);
-                // In the meantime, the TLS handshake thread may have delivered a hello (the first message) that asks
-                // for another shard. The handover to that shard continues only when this receive has ended.
+                // While the connection waited, its TLS handshake may have finished and started a handover of the socket
+                // to another shard. A handover continues only when a receive operation ends, so in that case stop the
+                // new one at once.
                 self.stop_receiving_for_handover(ring, key);
             }
         }

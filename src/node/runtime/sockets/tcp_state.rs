@@ -1,16 +1,19 @@
-//! Reads `TCP_INFO`, mainly to find out why a connection timed out: the remote host is gone, or its process does not
-//! read.
+//! Reads `TCP_INFO`, to find out whether a connection has ended, and why it timed out.
 //!
-//! In both cases, the kernel ends the connection after the same time and with `ETIMEDOUT`. But a host that still runs
-//! has recently acknowledged something, at least a TCP probe, and `TCP_INFO` has the time of the last acknowledgement.
+//! A connection times out if the remote host is gone, or if the remote process does not read. The kernel reports
+//! `ETIMEDOUT` in both cases. The time of the last acknowledgement tells them apart, because a live host still
+//! acknowledges TCP probes.
 
 use margay_wire::vanishing::{KEEPALIVE_IDLE, UNACKNOWLEDGED_MAX};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
-/// The age below which an acknowledgement counts as recent. The kernel probes a zero window at intervals that double,
-/// so the last acknowledgement of a live host may be older than half of the connection's timeout.
+/// The age below which an acknowledgement counts as recent.
+///
+/// This limit must be close to the connection's timeout, `UNACKNOWLEDGED_MAX`. If the receiver does not read, the
+/// kernel sends zero-window probes at intervals that double. So even a live host may have been silent for over half of
+/// the timeout.
 const RECENT_ACK_AGE_MAX: Duration = KEEPALIVE_IDLE.saturating_mul(2);
 
 const _: () = assert!(

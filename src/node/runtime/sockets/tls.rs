@@ -1,7 +1,10 @@
 //! The TLS state of each connection, and the TLS state that all connections of a shard share. `tls_io` drives both.
 //!
-//! Handshakes are expensive, so a separate thread runs them. A *step* is one batch of received handshake bytes that
-//! this thread processes.
+//! Handshakes are expensive, so a separate thread runs them. In one *step*, that thread processes one batch of received
+//! handshake bytes.
+//!
+//! The *epoch* of this node's credentials is a counter that increases whenever a trusted certificate authority is
+//! removed. Connections from an earlier epoch must be verified again.
 
 use crate::runtime::kernel::operation::SendPart;
 use crate::runtime::security::Security;
@@ -12,7 +15,7 @@ use margay_tls::{Certificate, Stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The TLS state of one connection. It moves with the socket when that is handed over to another shard.
+/// The TLS state of one connection. If the connection is handed over to another shard, this state moves with it.
 #[derive(Debug, Default)]
 pub(crate) struct TlsConnection {
     /// The TLS session. It is `None` before the socket is connected, while the handshake thread runs a step, and after
@@ -20,17 +23,17 @@ pub(crate) struct TlsConnection {
     pub(crate) stream: Option<Stream>,
     /// The certificate of the other side. It is `None` until the handshake is complete.
     pub(crate) remote: Option<Certificate>,
-    /// The epoch of this node's credentials when the connection was last verified. The *epoch* is a counter that
-    /// increases whenever a certificate authority is removed.
+    /// The epoch in which the connection was last verified.
     pub(crate) epoch: u64,
     /// The received bytes that wait for the next handshake step.
     pub(crate) waiting: Vec<u8>,
     /// The number of bytes received during the handshake.
     pub(crate) handshake_bytes: usize,
-    /// Whether this side has answered the other side's first handshake messages. A mere `HelloRetryRequest` does not
-    /// count.
+    /// Whether this side has sent its answer to the other side's first handshake messages. A `HelloRetryRequest` does
+    /// not count as an answer.
     pub(crate) is_answered: bool,
-    /// The number of bytes at the front of the send queue that are handshake records, and must not be encrypted again.
+    /// The number of bytes at the front of the send queue that are handshake records. They are sent as they are, unlike
+    /// the plaintext behind them.
     pub(crate) sealed_bytes: usize,
 }
 
@@ -66,9 +69,9 @@ pub(crate) struct TlsContext {
     pub(super) reply: ReplyFn,
     /// The peers (shards of other nodes) that are dialed without TLS at the next attempt.
     pub(super) plaintext_peers: BTreeSet<PeerId>,
-    /// The peers that closed a TLS attempt without answering, and are therefore assumed to be too old to know TLS.
+    /// The peers that closed a TLS attempt without answering. They are assumed to run a version without TLS support.
     pub(super) assumed_old_peers: BTreeSet<PeerId>,
-    /// The epoch of the credentials at the last tick.
+    /// The epoch that this shard saw at its last periodic check.
     pub(super) epoch: u64,
     /// The connections that were verified in an earlier epoch, and have yet to be verified again.
     pub(super) pending_trust_checks: Vec<Key>,
@@ -89,8 +92,8 @@ impl TlsContext {
         }
     }
 
-    /// Returns the initial TLS state for an attempt to dial `peer`. Returns `None` if the peer is in `plaintext_peers`,
-    /// which applies to this one attempt only.
+    /// Returns the initial TLS state for an attempt to dial `peer`. If the peer is in `plaintext_peers`, removes it
+    /// from there and returns `None`, so that this one attempt uses no TLS.
     pub(crate) fn begin_dial(&mut self, peer: PeerId) -> Option<Box<TlsConnection>> {
         (!self.plaintext_peers.remove(&peer)).then(Box::default)
     }

@@ -1,19 +1,16 @@
 //! Runs TLS on the sockets of a shard. The first byte of an accepted connection shows whether it uses TLS.
 //!
-//! Handshakes are expensive, so the shard sends each batch of received handshake bytes (a *step*) to a separate thread.
+//! Handshakes are expensive, so a separate thread runs them. In each *step*, the shard sends that thread a batch of
+//! received handshake bytes, and gets back the records to send in reply.
+//!
 //! After the handshake, the shard decrypts the records itself. The plaintext is the same as without TLS: first the
 //! *hello*, which identifies the sender as a client or a peer (a shard of another node), and then frames.
 //!
-//! ```text
-//!   handshake bytes ──> handshake thread ── the shard's mailbox ──> records to send     (repeated until done)
-//!   later records ──> plaintext ──> hello, then frames
-//! ```
-//!
 //! Invariants:
 //! * On a TLS connection, no bytes are treated as a hello before the other side's certificate has been verified.
+//! * In the security mode `mixed`, which allows connections with and without TLS, each peer is dialed with TLS first.
+//!   An attempt without TLS follows only if the peer declines TLS, or closes the connection without answering.
 //! * In the security mode `required`, a connection without TLS learns only that TLS is required.
-//! * In the security mode `mixed`, a peer is dialed without TLS only if it has just declined a TLS attempt, or closed
-//!   it without answering.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};
@@ -32,11 +29,11 @@ use margay_wire::hello::MAGIC;
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// The size up to which a reply in a handshake is taken for a TLS `HelloRetryRequest`. A real answer contains a
-/// certificate, and is longer.
+/// The size up to which this node's reply in a handshake is assumed to be a TLS `HelloRetryRequest`. A real answer is
+/// longer, because it contains a certificate.
 ///
-/// The handshake thread gives priority to handshakes that have been answered. A retry request is cheap to provoke, so
-/// it must not earn an unknown host that priority.
+/// The two must be told apart, because the handshake thread prefers handshakes that this node has already answered. An
+/// attacker can provoke a retry request cheaply, and must not gain priority that way.
 const RETRY_REQUEST_BYTES_MAX: usize = 256;
 
 impl Network {
@@ -44,7 +41,8 @@ impl Network {
         self.connections.find_mut(key)?.tls.as_deref_mut()
     }
 
-    /// Returns the peer that this node has dialed on the connection, as long as the peer's hello is awaited.
+    /// Returns the peer that this node has dialed on the connection. Returns `None` for an accepted connection, and
+    /// once the peer's hello has arrived.
     fn dialed_peer(&self, key: Key) -> Option<PeerId> {
         let Phase::AwaitingHello(PartialHello { dialed, .. }) = self.connections.find(key)?.phase
         else {
@@ -54,7 +52,7 @@ impl Network {
     }
 
     /// Begins the TLS handshake of a connection. `address` is the address that this node has dialed, or `None` for an
-    /// accepted connection.
+    /// accepted connection. On a dialed connection, this also queues the first handshake message.
     pub(crate) fn begin_tls<C: Core>(
         &mut self,
         key: Key,
@@ -123,6 +121,8 @@ impl Network {
         }
     }
 
+    /// Passes received bytes on to the handshake thread, unless the handshake is too long. If the first byte is that of
+    /// `MAGIC`, the other side has sent an unencrypted hello instead, and the connection is closed.
     fn on_handshake_bytes<C: Core>(
         &mut self,
         key: Key,
@@ -145,11 +145,12 @@ impl Network {
         self.submit_handshake_step(key, context.now_ns);
     }
 
-    /// Arranges that the next attempt to dial this connection's peer uses no TLS. Returns whether it did so. That
-    /// requires the mode `mixed`, and a dialed TLS connection on which the peer has sent no handshake bytes.
+    /// Makes the next attempt to dial this connection's peer use no TLS, if that is allowed. Returns whether it is
+    /// allowed: the mode must be `mixed`, this node must have dialed, and the peer must not have sent any handshake
+    /// bytes.
     ///
     /// `has_declined_tls` is `true` if the peer answered with an unencrypted hello. It is `false` if the connection
-    /// just ended, which is how a node of an older version reacts to TLS.
+    /// ended without an answer, which is how a node of an older version reacts to TLS.
     pub(crate) fn try_fall_back(&mut self, key: Key, has_declined_tls: bool) -> bool {
         let is_silent = self.tls(key).is_some_and(|it| it.handshake_bytes == 0);
         let peer = self.dialed_peer(key).filter(|_| is_silent);
@@ -166,12 +167,12 @@ impl Network {
         true
     }
 
-    /// Returns whether this peer was dialed without TLS because of a wrong guess, and forgets the guess. `protocol` is
-    /// the newest version in the peer's hello.
+    /// Returns whether this peer was dialed without TLS because it was wrongly guessed to be too old for TLS. Also
+    /// forgets the guess. `protocol` is the newest version in the peer's hello, and versions from `Rules::ACCESS` on
+    /// support TLS.
     ///
-    /// A peer that closes a TLS attempt without answering is guessed to be too old for TLS. But a port forwarder does
-    /// the same while its node is down. The guess was wrong if the peer's version knows TLS, because such a peer would
-    /// have declined explicitly.
+    /// The guess is made when a TLS attempt is closed without an answer. It can be wrong, because a port forwarder also
+    /// closes connections while the node behind it is down.
     pub(crate) fn take_wrong_fallback_guess(
         &mut self,
         key: Key,
@@ -186,8 +187,8 @@ impl Network {
         was_guess && is_plain && protocol >= Rules::ACCESS.number()
     }
 
-    /// Sends the waiting handshake bytes to the handshake thread, unless that thread still has a step of this
-    /// connection.
+    /// Sends the buffered handshake bytes to the handshake thread. Does nothing while that thread is still processing
+    /// the previous step of this connection.
     fn submit_handshake_step(&mut self, key: Key, now_ns: u64) {
         let (remote, is_dialed) = (self.remote_label(key), self.dialed_peer(key).is_some());
         let until_ns = now_ns + self.limits.handshake_timeout_ns;
@@ -198,9 +199,9 @@ impl Network {
             return;
         };
         let records = std::mem::take(&mut tls.waiting);
-        // The first messages of an incoming handshake (its first flight) have a lower priority. A step counts as a
-        // first flight until this node has answered. Otherwise an unknown host could gain priority by sending its first
-        // flight in two pieces.
+        // The *first flight* (the opening messages) of an incoming handshake gets a low priority. Every step counts as
+        // first flight until this node has answered. Otherwise an attacker could gain priority by splitting the first
+        // flight into two steps.
         let is_first_flight = !is_dialed && !tls.is_answered;
         let tls_context = self.tls_context.as_ref().expect("the node has TLS");
         tls_context.security.handshakes.push(HandshakeStep {
@@ -278,8 +279,9 @@ impl Network {
             .log_per_host(NoticeKind::TlsRefused, now_ns, remote, cause);
     }
 
-    /// Verifies existing connections again after a certificate authority has been removed, and closes those that are no
-    /// longer trusted. Each call checks at most `TRUST_CHECKS_PER_TICK` connections.
+    /// Verifies existing connections again after a trusted certificate authority has been removed, which increases the
+    /// *epoch* of the credentials. Closes each connection that cannot be verified. One call checks at most
+    /// `TRUST_CHECKS_PER_TICK` connections.
     pub(crate) fn close_distrusted<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         let Some(tls_context) = &mut self.tls_context else {
             return;

@@ -1,21 +1,25 @@
-//! Reads from sysfs how each disk below a directory caches writes.
+//! Reads from sysfs how each disk below a file system caches writes.
 //!
-//! The top device of a RAID or a logical volume says little about durability. For example, Linux software RAID (md)
-//! reports a write-back cache and forced unit access (FUA) for every array. The kernel then drops flushes and FUA for
-//! each member disk that reports a write-through cache. So each member is described separately, taking into account
-//! which requests the top device passes on to it.
+//! A RAID or a logical volume consists of a *top device*, which holds the file system, and of *member disks*. The top
+//! device's report says little about durability. For example, Linux software RAID (md) reports a write-back cache and
+//! forced unit access (FUA) for every array. Yet the kernel sends neither flushes nor FUA to a member that reports a
+//! write-through cache.
+//!
+//! So each member is described separately. The top device's report still matters, because it determines whether flushes
+//! and FUA are passed on to the members.
 
 use crate::runtime::host::devices::member_disks;
 use crate::runtime::host::root::HostRoot;
 
-/// How a durable write gets past the cache of one disk.
+/// How the cache of one disk is handled for a write that must be durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteCache {
     /// The disk has a volatile cache, and durable writes bypass it with FUA.
     Bypassed,
     /// The disk has a volatile cache, and the kernel sends a flush after each durable write.
     Flushed,
-    /// The disk has a volatile cache, but the device above it reports none. The kernel therefore sends no flushes.
+    /// The disk has a volatile cache, but the top device reports a write-through cache. The kernel therefore sends no
+    /// flushes.
     NeverFlushed,
     /// The disk reports a write-through cache: completed writes are on the medium.
     Through,
@@ -26,7 +30,8 @@ pub(crate) enum WriteCache {
 /// The block device below a file system.
 #[derive(Debug)]
 pub(crate) struct BlockDevice {
-    /// The name of the whole device, such as `vda` or `md0`. It is empty if there is no block device.
+    /// The name of the top device, such as `vda` or `md0`. For a partition, it is the name of the whole disk. It is
+    /// empty if there is no block device.
     pub(crate) name: String,
     /// The cache of each disk that holds a part of the data. The list is never empty.
     pub(crate) caches: Vec<WriteCache>,

@@ -14,7 +14,7 @@ pub(super) fn governor_file(core: usize) -> String {
     core_file(core, "cpufreq/scaling_governor")
 }
 
-/// Returns the enabled idle states of `cores`. Each item has the file that disables the state, and the state's wake-up
+/// Returns the enabled idle states of `cores`. Each state is a pair: the path of its `disable` file, and its wake-up
 /// latency in microseconds.
 pub(super) fn idle_states(root: &HostRoot, cores: &[usize]) -> Result<Vec<(String, u64)>, String> {
     let mut states = Vec::new();
@@ -30,14 +30,17 @@ pub(super) fn idle_states(root: &HostRoot, cores: &[usize]) -> Result<Vec<(Strin
     Ok(states)
 }
 
-/// Returns the `/proc/irq` folders of the network interrupts that are routed to any of `cores`. Disk interrupts are
-/// left out, because NVMe has a queue for each core, whose interrupt cannot be moved.
+/// Returns the `/proc/irq` folders of the network interrupts that are routed to any of `cores`.
+///
+/// Disk interrupts are not examined. NVMe has one queue for each core, and the interrupt of such a queue cannot be
+/// moved to another core.
 pub(super) fn network_interrupts(root: &HostRoot, cores: &[usize]) -> Result<Vec<String>, String> {
     let mut found = Vec::new();
     for card in network_cards(root)? {
         let slot = root.ancestor_with(&card, "msi_irqs")?;
         for number in root.names(&format!("{slot}/msi_irqs"))? {
-            // An interrupt that the driver reserved and never used has no folder.
+            // Skip an interrupt without a folder: the driver has reserved it, but never used it. If all of `/proc/irq`
+            // is hidden, do not skip, so that the read below fails.
             let folder = format!("/proc/irq/{number}");
             if root.exists("/proc/irq/default_smp_affinity") && !root.exists(&folder) {
                 continue;
@@ -51,7 +54,7 @@ pub(super) fn network_interrupts(root: &HostRoot, cores: &[usize]) -> Result<Vec
     Ok(found)
 }
 
-/// Returns whether all `cores` are on the same NUMA node as `device`.
+/// Returns whether all `cores` are on the same NUMA node as `device`, which is a path in sysfs.
 pub(super) fn is_numa_local(
     root: &HostRoot,
     cores: &[usize],

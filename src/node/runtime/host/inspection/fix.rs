@@ -1,7 +1,9 @@
-//! Describes how to make a host pass a failed check. This module changes nothing itself.
+//! Describes how to make a host pass a failed check. A check compares a `Fact` (a property of the host) with an
+//! `Expectation` of a tuning profile. This module changes nothing itself.
 //!
-//! Each fix has advice for a person. Some fixes also list writes to kernel files, but only for settings that a reboot
-//! resets. Changes that could lose data, kill a process or undo an administrator's restriction are left to a person.
+//! Each fix has advice for the operator. Some fixes also list writes to kernel files, but only for settings that a
+//! reboot resets. Changes that could lose data, kill a process or undo an administrator's restriction are left to the
+//! operator.
 
 use super::cores::{governor_file, idle_states, network_interrupts};
 use super::host::InspectedHost;
@@ -12,7 +14,7 @@ use crate::config::{Condition, Expectation, Fact};
 pub struct Fix {
     /// The advice for the operator, as text.
     pub remedy: String,
-    /// The writes that apply the fix, as pairs of a kernel file and its new value. Empty if a person must act.
+    /// The writes that apply the fix, as pairs of a kernel file and its new value. Empty if the operator must act.
     pub writes: Vec<(String, String)>,
 }
 
@@ -39,7 +41,7 @@ impl Fix {
     }
 }
 
-/// Returns the writes that would meet the expectation, or `None` if a person must act.
+/// Returns the writes to kernel files that would meet the expectation, or `None` if the operator must act.
 fn writes(host: &InspectedHost, expectation: &Expectation) -> Option<Vec<(String, String)>> {
     let (root, cores) = (&host.root, &host.cores);
     let inside = |folders: Vec<String>, name: &str| -> Vec<String> {
@@ -79,6 +81,7 @@ fn writes(host: &InspectedHost, expectation: &Expectation) -> Option<Vec<(String
     )
 }
 
+/// Returns the advice for a failed check of `fact`. The *shards* are the per-core threads of a node.
 const fn remedy(fact: Fact) -> &'static str {
     match fact {
         Fact::Kernel => "boot a kernel of the required version",

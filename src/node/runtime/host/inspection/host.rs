@@ -1,7 +1,7 @@
 //! Reads the current value of each `Fact`, for the parts of the host that a node would use.
 //!
-//! A fact is a property of the host, such as the kernel version or a disk's I/O scheduler. A tuning profile lists the
-//! values that it expects.
+//! A *fact* is a property of the host, such as the kernel version or a disk's I/O scheduler. A *tuning profile* lists
+//! the expected values of facts. The *shards* are the per-core threads of a node.
 
 use super::cores::{self, governor_file, idle_states, is_numa_local, network_interrupts};
 use crate::config::Fact;
@@ -12,8 +12,8 @@ use crate::runtime::host::resource_limits::{ProcessLimits, descriptor_shares_res
 use crate::runtime::host::root::{HostRoot, Reading, format_error};
 use std::path::PathBuf;
 
-/// The parts of a host that a node would use. It also holds the results of probes, for the facts that no kernel file
-/// shows.
+/// The parts of a host that a node would use. Some facts cannot be read from a kernel file, so this struct also holds
+/// the results of tests that the caller has run.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct InspectedHost {
@@ -30,12 +30,13 @@ pub struct InspectedHost {
     pub ring: Option<Result<(), String>>,
     /// The results of the disk probe, or `None` if the probe was not run.
     pub disk_probe: Option<DiskFacts>,
-    /// Whether the disk has enough free space for the empty logs, or else the reason. `None` without a data directory.
+    /// `Ok` if the disk has enough free space for the node's empty logs, or else an explanation. `None` if there is no
+    /// data directory.
     pub log_space: Option<Result<(), String>>,
     /// The number of file descriptors that are reserved for threads other than the shards.
     pub reserved_descriptors: usize,
-    /// The facts that must be as expected for the node to start with its settings. Their checks are critical, whatever
-    /// severity the profile gives them.
+    /// The facts without whose expected values the node cannot start with its current settings. A failed check of such
+    /// a fact is critical, even if the profile gives it a lower severity.
     pub required: Vec<Fact>,
 }
 
@@ -53,6 +54,7 @@ impl InspectedHost {
         Ok(values)
     }
 
+    /// Returns the values of `fact`, with duplicates. Some facts have a value for each core, file system or device.
     fn values(&self, fact: Fact) -> Reading {
         let (root, cores) = (&self.root, &self.cores);
         let one = |value| Ok(vec![value]);
@@ -115,8 +117,8 @@ impl InspectedHost {
         }
     }
 
-    /// Returns the results of the disk probe. Fails if the probe was not run, or could not write because the disk is
-    /// full.
+    /// Returns the results of the disk probe. Fails if the probe was not run, or if the disk was too full for its
+    /// writes.
     pub fn probe_results(&self) -> Result<&DiskFacts, &'static str> {
         match &self.disk_probe {
             None => Err(NOT_TRIED),
@@ -125,6 +127,7 @@ impl InspectedHost {
         }
     }
 
+    /// Returns the sysfs folders of the disks that hold the data directory and its logs.
     pub(super) fn disks(&self) -> Result<Vec<String>, String> {
         let mut disks = Vec::new();
         for mount in self.mounts()? {
@@ -147,14 +150,15 @@ impl InspectedHost {
             .collect()
     }
 
-    /// Returns, for each device, whether all cores of the shards are on its NUMA node.
+    /// Returns "yes" or "no" for each device: whether all of `self.cores` are on the device's NUMA node.
     fn locality(&self, devices: &[String]) -> Reading {
         read_each(devices, |device| {
             is_numa_local(&self.root, &self.cores, device).map(yes_or_no)
         })
     }
 
-    /// Returns the hard limit on locked memory, because a node raises its soft limit to that value.
+    /// Returns the hard limit on locked memory. That limit is the relevant one, because a node raises its soft limit to
+    /// it.
     fn locked_memory(&self) -> Result<String, String> {
         Ok(
             match self.read_column("/proc/self/limits", "Max locked memory", 1)? {
@@ -164,7 +168,8 @@ impl InspectedHost {
         )
     }
 
-    /// Returns the hard limit on open files, because a node raises its soft limit to that value.
+    /// Returns the hard limit on open files. That limit is the relevant one, because a node raises its soft limit to
+    /// it.
     fn open_files(&self) -> Result<u64, String> {
         self.read_column("/proc/self/limits", "Max open files", 1)
     }
@@ -181,6 +186,8 @@ impl InspectedHost {
         Ok(shares.map_or(0, |shares| shares.clients_max))
     }
 
+    /// Reads a number from the line of the file `path` that begins with `label`. Column 0 is the first word after the
+    /// label. `unlimited` is returned as `u64::MAX`.
     fn read_column(&self, path: &str, label: &str, column: usize) -> Result<u64, String> {
         match self.root.row(path, label)?.get(column).map(String::as_str) {
             Some("unlimited") => Ok(u64::MAX),
@@ -190,9 +197,10 @@ impl InspectedHost {
         }
     }
 
-    /// Returns whether no socket listens on the node's port. Reads the kernel's socket tables, because binding the port
-    /// as a test could keep a node from starting.
+    /// Returns whether no socket listens on the node's port. Reads the kernel's socket tables and does not try to bind
+    /// the port, because that could make a node fail that starts at the same moment.
     fn is_port_free(&self) -> Result<bool, String> {
+        /// The state `TCP_LISTEN`, in the tables' hexadecimal notation.
         const LISTENING: &str = "0A";
         let mut tables = vec![self.root.text("/proc/net/tcp")?];
         if self.root.exists("/proc/net/tcp6") {
@@ -206,8 +214,11 @@ impl InspectedHost {
     }
 }
 
-/// Returns whether the mount has the option `lazytime`, or `unneeded` if it lacks the option and is not XFS. Only XFS
-/// hands a write to a kernel worker thread because the file's timestamp changes.
+/// Returns `yes` if the mount has the option `lazytime`. Otherwise returns `no` for XFS, and `unneeded` for other file
+/// systems.
+///
+/// The option matters only on XFS. Without it, XFS hands a write to a kernel worker thread when the file's timestamp
+/// must be updated.
 fn lazytime(mount: &Mount) -> String {
     match mount.has_option("lazytime") {
         false if mount.file_system != "xfs" => "unneeded".to_owned(),
@@ -223,6 +234,8 @@ fn yes_or_no(is_true: bool) -> String {
     if is_true { "yes" } else { "no" }.to_owned()
 }
 
+/// Returns the word that profiles and reports use for `durability`. `told` means that the disk reports a write-through
+/// cache.
 const fn durability_label(durability: Durability) -> &'static str {
     match durability {
         Durability::Proven => "proven",

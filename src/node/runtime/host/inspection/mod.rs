@@ -1,9 +1,9 @@
-//! Reads the properties of a host, so that they can be compared with the values that a tuning profile expects. Also
-//! suggests fixes, but changes nothing.
+//! Reads the properties of a host, so that they can be compared with a *tuning profile*, a list of expected values.
+//! Also suggests fixes, but changes nothing.
 //!
-//! All kernel files are read relative to a root folder, so that tests can supply a fake host. A value that cannot be
-//! read is reported as unknown, with the reason. No default is substituted, because a container that hides `/sys` must
-//! not look like a well-tuned host.
+//! Kernel files are read relative to a root folder, so that tests can supply a fake host. A property that cannot be
+//! read is reported as unknown, with the reason. Assuming a default would be wrong: a container that hides `/sys` could
+//! then look like a well-tuned host.
 
 mod cores;
 mod fix;

@@ -1,8 +1,12 @@
 //! Computes how much of the host's memory this process can get.
 //!
-//! `MemTotal` includes memory that the kernel never gives to a node: reserved huge pages, and the NUMA nodes that a
-//! cpuset or `numactl --membind` forbids. If that memory counted, the kernel would kill the node long before the node
-//! refused to grow. So both kinds are subtracted, and the limits of the control groups apply to the rest.
+//! `MemTotal` includes two kinds of memory that the kernel never gives to this process:
+//!
+//! * reserved huge pages;
+//! * the memory of NUMA nodes that a cpuset or `numactl --membind` forbids.
+//!
+//! The server refuses to grow when it nears its memory limit. If that limit included such memory, the kernel would kill
+//! the process first. So both kinds are subtracted. The limits of the control groups may lower the result further.
 
 use crate::runtime::host::control_group;
 use crate::runtime::host::devices::Mount;
@@ -32,7 +36,8 @@ pub(crate) fn bytes(root: &HostRoot) -> Result<u64, String> {
 fn host_kib(root: &HostRoot) -> Result<u64, String> {
     let total_kib = first_number(root, MEMINFO, "MemTotal:")?;
     let huge_kib = first_number(root, MEMINFO, "Hugetlb:").unwrap_or(0);
-    // In an LXC container, `MemTotal` is the container's limit, while `Hugetlb` still describes the whole host.
+    // In an LXC container, `MemTotal` is the container's limit, while `Hugetlb` still describes the whole host. So do
+    // not subtract the huge pages there.
     let is_of_container =
         || Mount::of(root, Path::new(MEMINFO)).is_ok_and(|it| it.file_system == "fuse.lxcfs");
     Ok(
@@ -71,10 +76,11 @@ fn cpuset_nodes(root: &HostRoot) -> Option<Vec<usize>> {
 }
 
 /// Returns the NUMA nodes to which the memory policy `bind` restricts this process. Returns `None` for all other
-/// policies, because they fall back to further nodes.
+/// policies, because they let the kernel use other NUMA nodes when the preferred ones are full.
 fn bound_nodes(root: &HostRoot) -> Option<Vec<usize>> {
-    // Each line has an address and a policy, such as `bind:0-1` or `bind=static:0`. The kernel walks the page tables of
-    // each mapping that it prints, so only the first line is read. That mapping has the policy of the process.
+    // Each line describes one mapping, with its address and its policy, such as `bind:0-1` or `bind=static:0`. The
+    // first mapping has the policy of the process. Read only the start of the file, because the kernel walks the page
+    // tables of each mapping that it prints.
     let line = root.head("/proc/self/numa_maps").ok()?;
     let policy = line.split_whitespace().nth(1)?.strip_prefix("bind")?;
     parse_core_list(policy.split_once(':')?.1)

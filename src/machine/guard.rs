@@ -1,8 +1,8 @@
 //! Catches the panics of a state machine.
 //!
-//! Catching a panic needs `std`, but this crate is `no_std`. So the `Host`, which runs a state machine, calls the
-//! machine through a function that is supplied to it, the *guard*. With the feature `std`, `Registry::new` chooses the
-//! guard `catch`. Without the feature it chooses `call`, which catches nothing.
+//! Catching a panic needs `std`, but this crate is `no_std`. So `Host`, which runs a state machine, makes its calls
+//! through a function pointer, the *guard*. With the feature `std`, `Registry::new` chooses `catch` as the guard.
+//! Without the feature it chooses `call`, which catches nothing.
 
 use alloc::string::String;
 
@@ -30,7 +30,7 @@ mod unwinding {
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
     /// Runs `work` and catches a panic. After a panic, the caller must drop any state that `work` may have left half
-    /// modified, as the `Host` does.
+    /// modified.
     ///
     /// # Errors
     /// Returns the panic's message if `work` panics.

@@ -1,33 +1,31 @@
 //! The interface for writing replicated state machines, and the `Host` that runs them.
 //!
-//! To write a machine, implement [`Machine`], [`Apply`] for each command and [`Answer`] for each query, and list them
-//! with [`operations!`]. [`Machine`] has a complete example. `testing` runs a machine in unit tests.
+//! To write a machine, implement [`Machine`]. Then implement [`Apply`] for each command and [`Answer`] for each query,
+//! and list the commands and queries with [`operations!`]. [`Machine`] has a complete example. The module `testing`
+//! runs a machine in unit tests.
 //!
 //! Each replica of a Raft group has one `Host`. The server passes it committed entries and gets their results back. The
-//! host dispatches commands to the machine, and adds client sessions, timers, events and *log time*, the group's
-//! replicated clock. It also hashes all results into an *effect chain*, by which replicas detect that they have
-//! diverged.
+//! host does no I/O. Its tasks are:
 //!
-//! ```text
-//!   interface: used by machine authors    host: one per replica, called by the server
-//!   ┌──────────────────────────┐          ┌────────────────────────────────────────────────┐
-//!   │ Machine  Apply<C>        │ dispatch │ Host: apply · check_command · answer · freeze  │
-//!   │ Answer<Q>  Residual      │<─────────│   sessions   effect chain   log time           │
-//!   │ operations!              │ by id    │ entries in, results out; no I/O                │
-//!   └──────────────────────────┘          └────────────────────────────────────────────────┘
-//!   supporting modules: sessions   results   entries   kept   shared   encoding   types
-//! ```
+//! * It dispatches commands and queries to the machine, by their ids.
+//! * It manages client sessions, timers and events.
+//! * It tracks *log time*, the group's replicated clock.
+//! * It computes the *effect chain*, a running hash of all results. Replicas compare it to detect that they have
+//!   diverged.
+//!
+//! The module `interface` contains the traits for machine authors, and `host` contains the `Host`. The other modules
+//! support these two.
 //!
 //! Invariants:
-//! * The state depends only on the applied entries. Two hosts that have applied the same entries are equal, even if one
-//!   of them was restored from a checkpoint in between.
+//! * The replicated state depends only on the applied entries. Two hosts that have applied the same entries have the
+//!   same state, even if one of them was restored from a checkpoint in between.
 //! * A session's commands are executed in the order of their sequence numbers, and none is executed twice.
 //! * If the machine panics while it applies an entry, the host drops the machine and applies nothing more. This needs
 //!   the feature `std`, without which the panic is not caught.
 //!
-//! All replicas must compute the same results, so this crate is `no_std`. That keeps clocks, threads, sockets and the
-//! order of hash maps out of the host. The feature `std` adds `guard::catch`, which catches panics, and the module
-//! `testing`. It also lets a checkpoint be verified without keeping the decoded state in memory.
+//! All replicas must compute the same results, so this crate is `no_std`. The host thus cannot use clocks, threads,
+//! sockets or randomly ordered hash maps by accident. The feature `std` adds `guard::catch`, which catches panics, and
+//! the module `testing`. It also lets a checkpoint be verified without keeping the decoded state in memory.
 
 #![no_std]
 

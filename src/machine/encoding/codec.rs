@@ -4,8 +4,8 @@
 //! serde type implements both. Other types implement them by hand, or with `fixed_layout!` if their bytes in memory are
 //! their format.
 //!
-//! Bytes that a type has once written must stay readable forever. So an operation is changed by adding a new operation
-//! with a new id, never by changing its struct.
+//! Bytes that a type has once written must stay readable forever. So do not change the struct of an operation. Add a
+//! new operation with a new id instead.
 
 use crate::encoding::pieces::{Arena, DecodeError, Sink, Stream};
 use crate::types::flaw::Flaw;
@@ -19,10 +19,10 @@ pub trait Encode {
     fn encode(&self, out: &mut Vec<u8>);
 
     /// Writes the same bytes as `encode`, but piece by piece. Implement it for types that may be large, so that the
-    /// encoding of a state with a million entries is never in memory all at once.
+    /// whole encoding is never in memory at once.
     ///
     /// # Panics
-    /// The implementation for serde types panics after writing a value whose bytes would decode as a different value.
+    /// The implementation for serde types panics if the bytes that it has written could decode as a different value.
     /// This keeps such bytes out of checkpoints.
     fn encode_to(&self, sink: &mut dyn Sink) {
         let mut bytes = Vec::new();
@@ -30,8 +30,8 @@ pub trait Encode {
         sink.put(&bytes);
     }
 
-    /// Appends this value's bytes like [`Self::encode`], after checking that the encoding can represent the value.
-    /// Clients send only values that pass this check.
+    /// Appends this value's bytes like [`Self::encode`], after checking that the encoding can represent the value. The
+    /// client encodes operations with this method.
     ///
     /// # Errors
     /// Returns a `Flaw` if the encoding cannot represent some part of the value. Nothing is appended in that case.
@@ -40,15 +40,16 @@ pub trait Encode {
             .map(|()| self.encode(out))
     }
 
-    /// Walks through the value without writing it, and fails at the first part that the encoding cannot represent. The
-    /// `Trace` may record the enums and structs that are visited.
+    /// Checks that the encoding can represent the value, by visiting all its parts without writing them. Fails at the
+    /// first part that cannot be represented. A `Trace` from `Trace::recording` also collects the visited enums and
+    /// structs.
     #[doc(hidden)]
     fn retrace(&self, _: &mut Trace) -> Result<(), Flaw> {
         Ok(())
     }
 }
 
-/// Returns the enums and structs that a value contains, or the flaw that keeps the value from being encoded correctly.
+/// Returns a `Trace` that lists the enums and structs in `value`. Fails if the encoding cannot represent the value.
 pub(crate) fn trace_of(value: &impl Encode) -> Result<Trace, Flaw> {
     let mut trace = Trace::recording();
     value.retrace(&mut trace).map(|()| trace)
@@ -71,15 +72,15 @@ pub trait Decode<'a>: Sized {
         Self::decode(arena.keep(stream.rest()).0)
     }
 
-    /// Builds a sample value out of made-up data from the `Sampler`, which thereby learns the structure of the type.
-    /// Returns `None` for a type that implements `Decode` by hand.
+    /// Builds a sample value from placeholder data that the `Sampler` supplies. The `Sampler` learns the structure of
+    /// the type from the fields and variants that it is asked for. The default implementation returns `None`.
     #[doc(hidden)]
     fn sample(_: &mut Sampler) -> Result<Option<Self>, Stop> {
         Ok(None)
     }
 
-    /// Returns whether the bytes decode without using too much of the stack. A deeply nested value of a recursive type
-    /// could otherwise overflow it.
+    /// Returns whether the bytes can be decoded within a limit on stack usage. This guards against a stack overflow
+    /// from a deeply nested value of a recursive type. The default implementation checks nothing, and returns `true`.
     #[doc(hidden)]
     fn is_shallow(_: &'a [u8]) -> bool {
         true
@@ -103,6 +104,7 @@ mod through_serde {
     /// The size up to which bytes are buffered before they are passed to a sink.
     const BUFFER_BYTES: usize = 4096;
 
+    /// A *flavor* (postcard's term for an input or output adapter) that appends to a vector.
     struct AppendFlavor<'a>(&'a mut Vec<u8>);
 
     impl Flavor for AppendFlavor<'_> {
@@ -125,6 +127,7 @@ mod through_serde {
         }
     }
 
+    /// Passes postcard's output to a `Sink`, and combines small writes in a buffer.
     struct SinkFlavor<'a> {
         sink: &'a mut dyn Sink,
         buffer: Vec<u8>,
@@ -198,18 +201,20 @@ mod through_serde {
     }
 
     /// The stack space that decoding one operation may use: a quarter of Rust's default thread stack of 2 MiB. The rest
-    /// is left for the state machine, which may traverse the value with larger stack frames.
+    /// is a reserve for the state machine, whose own recursion over the decoded value may need larger stack frames.
     /// Test: `a_command_that_is_nested_too_deeply_is_refused`.
     const NESTING_STACK_BYTES_MAX: usize = 512 << 10;
 
-    /// Feeds postcard from a slice, but fails once the stack has grown by more than `NESTING_STACK_BYTES_MAX`. Checking
-    /// in `pop` is enough, because each level of a recursive type first reads a single byte. That byte belongs to a
-    /// variant index, a length or an option tag.
+    /// Feeds postcard from a slice, but fails once the stack has grown by more than `NESTING_STACK_BYTES_MAX`.
+    ///
+    /// Only `pop`, which reads one byte, checks the stack. That is enough, because each level of a recursive type calls
+    /// `pop` to read a variant index, a length or an option tag.
     struct DepthLimitFlavor<'de> {
         bytes: de_flavors::Slice<'de>,
         stack_top: usize,
     }
 
+    /// Returns the address of a local variable, as an approximation of the stack pointer.
     fn stack_address() -> usize {
         let here = 0_u8;
         core::ptr::from_ref(core::hint::black_box(&here)).addr()
@@ -247,8 +252,12 @@ mod through_serde {
             let buffer = Vec::with_capacity(BUFFER_BYTES);
             postcard::serialize_with_flavor(self, SinkFlavor { sink, buffer })
                 .expect(UNWRITABLE_TYPE);
-            // The bytes of a flawed value may decode as a different state. This check runs after the encoding, because
-            // the sink may abort a large state early.
+            // Panic if the bytes could decode as a different value. This check comes after the encoding, because the
+            // sink may abort a large state early.
+            //
+            // The first walk decides. It tolerates skipped fields at the very end of the value, which are harmless. If
+            // it fails, a strict second walk finds the flaw for the panic message. `trial::run` lets a custom
+            // `Serialize` recognize the first walk, through `is_on_trial`.
             if trial::run(|| self.retrace(&mut Trace::allowing_short_end())).is_err()
                 && let Err(flaw) = self.retrace(&mut Trace::default())
             {

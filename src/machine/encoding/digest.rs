@@ -1,5 +1,5 @@
-//! Hashes the state of a state machine, so that it can be compared with a copy that was restored from a checkpoint, or
-//! with other replicas.
+//! Hashes the state of a state machine. Equal hashes show that two replicas agree, or that a state was restored
+//! correctly from a checkpoint.
 
 use crate::encoding::codec::Encode;
 use alloc::vec::Vec;

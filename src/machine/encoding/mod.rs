@@ -1,12 +1,9 @@
 //! Encodes, decodes and hashes values.
 //!
-//! `codec` has the traits `Encode` and `Decode`. `pieces` streams large values, so that their encoding is never in
-//! memory all at once. `digest` hashes a state, and `trial` checks that a checkpoint decodes without keeping its
-//! content.
-//!
-//! ```text
-//!   value ── codec ──> bytes ── pieces ──> log, checkpoint ── pieces ──> codec ──> value
-//! ```
+//! * `codec` has the traits `Encode` and `Decode`.
+//! * `pieces` streams large values, so that their encoding is never in memory all at once.
+//! * `digest` hashes the state of a state machine.
+//! * `trial` has a flag that tells decoders to discard what they decode, when a checkpoint is only being verified.
 
 pub(crate) mod codec;
 pub(crate) mod digest;

@@ -1,8 +1,7 @@
 //! Writes and reads large states in pieces, so that their encoding is never in memory all at once.
 //!
-//! ```text
-//!   value ── Encode::encode_to ──> Sink ── pieces ──> log      log ── pieces ──> Source ──> Stream ──> value
-//! ```
+//! To write a value, `Encode::encode_to` passes pieces to a `Sink`. To read one, a `Source` supplies the pieces, and a
+//! `Stream` presents them to the decoder as one sequence of bytes.
 //!
 //! Each piece is dropped after it has been read, so restoring a state takes little more memory than the state itself.
 
@@ -10,8 +9,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 
-/// The error for bytes that are not a valid encoding of the expected type. It has no details, because the position at
-/// which decoding failed allows no useful conclusion.
+/// The error for bytes that are not a valid encoding of the expected type. It does not say where decoding failed,
+/// because that position says little about the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the bytes do not decode")]
 pub struct DecodeError;
@@ -21,8 +20,8 @@ pub trait Sink {
     /// Appends the next bytes.
     fn put(&mut self, bytes: &[u8]);
 
-    /// Called by the default `Residual::write_old` to report that it writes a state in the current format, although an
-    /// older version's format was requested.
+    /// Notifies the sink that the state is written in the current format, although an older format was requested. The
+    /// default `Residual::write_old` calls this, because it cannot convert a state.
     #[doc(hidden)]
     fn on_unconverted_state(&mut self) {}
 }
@@ -83,7 +82,8 @@ impl Stream {
         Self::new(core::iter::once(bytes))
     }
 
-    /// Loads further pieces until there is an unread byte. Returns `false` at the end of the stream.
+    /// Makes sure that `piece` has an unread byte, by loading further pieces if necessary. Returns `false` at the end
+    /// of the stream.
     fn advance(&mut self) -> bool {
         while self.at == self.piece.len() {
             let Some(piece) = self.source.next_piece() else {
@@ -147,8 +147,8 @@ impl Stream {
         rest
     }
 
-    /// Reads the rest of the current piece, or else the next piece that is not empty. Returns `None` at the end of the
-    /// stream.
+    /// Reads all unread bytes of the current piece. If there are none, reads the next piece that is not empty. Returns
+    /// `None` at the end of the stream.
     pub fn take_some(&mut self) -> Option<&[u8]> {
         self.advance().then(|| {
             let from = core::mem::replace(&mut self.at, self.piece.len());
@@ -192,8 +192,8 @@ impl Stream {
     }
 }
 
-/// Owns the buffers from which a decoded value borrows. An arena is a linked list: each link stores one buffer and the
-/// next link.
+/// Owns the buffers from which a decoded value borrows. An arena is a linked list: it is either empty, or holds one
+/// buffer and another arena for the buffers that follow.
 #[derive(Default)]
 pub struct Arena(OnceCell<Box<ArenaNode>>);
 
@@ -203,10 +203,10 @@ struct ArenaNode {
 }
 
 impl Arena {
-    /// Stores `bytes` in this link. Returns the stored bytes, and the link in which to store the next buffer.
+    /// Stores `bytes` in this arena. Returns the stored bytes, and an empty arena for the next buffer.
     ///
     /// # Panics
-    /// If this link is already in use.
+    /// Panics if this arena already holds a buffer.
     pub fn keep(&self, bytes: Vec<u8>) -> (&[u8], &Self) {
         assert!(self.0.get().is_none(), "a place is taken twice");
         let next = Self::default();
@@ -215,7 +215,7 @@ impl Arena {
     }
 }
 
-/// Drops the links in a loop, because dropping a long list recursively could overflow the stack.
+/// Drops the nodes in a loop, because dropping a long list recursively could overflow the stack.
 impl Drop for Arena {
     fn drop(&mut self) {
         let mut next = self.0.take();
@@ -254,7 +254,7 @@ mod tests {
         assert_eq!(Stream::of(vec![7; 9]).rest(), [7; 9]);
     }
 
-    /// A length comes from outside: what is not there is not allocated either.
+    /// A huge length in the input must cause an error, and not a huge allocation.
     #[test]
     fn an_announced_length_is_not_believed() {
         let mut bytes = u64::MAX.to_le_bytes().to_vec();

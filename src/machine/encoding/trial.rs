@@ -1,11 +1,12 @@
-//! Marks a *trial*, in which a thread decodes a state only to check that it can be decoded.
+//! Provides a thread-local flag that is set during a *trial*, in which a thread decodes a state only to check that it
+//! can be decoded.
 //!
-//! A checkpoint replaces the log entries before it, which are then deleted. If the checkpoint could not be decoded at
-//! the next start, the data would be lost. So it is read back before the entries are deleted. A thread-local flag is
-//! set during this check. The maps in `shared` then drop each element right after decoding it, so that a large state is
-//! not in memory twice.
+//! A checkpoint is a snapshot of the state, and replaces the log entries before it. If it could not be decoded at the
+//! next start, the data would be lost. So a checkpoint is decoded in a trial before those entries are deleted. While
+//! the flag is set, the maps in `shared` drop each element right after decoding it, so that a large state is not in
+//! memory twice.
 //!
-//! Other code sets the flag too, for example to read only a summary of a checkpoint.
+//! The flag is also set while only the summary of a checkpoint is read, and while `Encode::encode_to` checks a value.
 
 #[cfg(feature = "std")]
 pub(crate) use flag::{is_active, run};
@@ -34,7 +35,7 @@ mod flag {
         IS_ACTIVE.get()
     }
 
-    /// Runs `decode` as a trial, so that collections discard the elements that they decode.
+    /// Runs `decode` with the flag set, so that the maps in `shared` discard the elements that they decode.
     pub(crate) fn run<T>(decode: impl FnOnce() -> T) -> T {
         IS_ACTIVE.set(true);
         let _guard = TrialGuard;
@@ -48,7 +49,7 @@ pub(crate) const fn is_active() -> bool {
     false
 }
 
-/// Runs `decode` like an ordinary read, in which collections keep their elements.
+/// Runs `decode` without setting a flag, so the maps in `shared` keep their elements.
 #[cfg(not(feature = "std"))]
 pub(crate) fn run<T>(decode: impl FnOnce() -> T) -> T {
     decode()

@@ -2,8 +2,8 @@
 //!
 //! A client that is restored from a snapshot of its memory reuses sequence numbers. Its new commands would look like
 //! retries, and it would receive the cached outputs of the old commands. To detect this, a digest of each command is
-//! stored with its cached output. The command's log entry cannot serve this purpose, because a checkpoint may replace
-//! the entry at any time.
+//! stored with its cached output. The retry cannot be compared with the original log entry instead, because log
+//! compaction may have deleted that entry.
 
 use crate::entries::command_header::{CommandView, SKIP};
 use xxhash_rust::xxh3::xxh3_64;
@@ -13,10 +13,13 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct CommandDigest(pub(crate) u32);
 
 impl CommandDigest {
-    /// The digest of an unknown command. It matches every other digest.
+    /// The digest to use if the command is not known. It is treated as matching any other digest.
     pub const UNKNOWN: Self = Self(0);
 
-    /// Returns the digest of `command`. A `SKIP` command can take the place of any command, so its digest is `UNKNOWN`.
+    /// Returns the digest of `command`.
+    ///
+    /// Returns `UNKNOWN` for a `SKIP`. A client sends a `SKIP` to abandon an earlier command, under the same sequence
+    /// number, so the two must not count as different commands.
     #[must_use]
     #[inline]
     pub fn of(command: &CommandView<'_>) -> Self {

@@ -1,35 +1,39 @@
 //! Defines the 24-byte header at the start of every command's payload.
 //!
-//! The header names the command's session and its sequence number there, so that a retried command is applied only
-//! once. The client writes the header, and the log stores it unchanged.
+//! The header names the client's session and the command's sequence number in that session, so that a retried command
+//! is applied only once. The client writes the header, and the log stores it unchanged.
 //!
-//! ```text
-//!  0         8          16                   18      20          22      24
-//!  | session | sequence | acknowledged_below | parts | operation | flags | [events received] ...
-//!  |   u64   |   u64    |  distance u16      |  u16  |    u16    |  u16  |       u64
+//! | Offset | Type | Field                   | Meaning                                                          |
+//! |--------|------|-------------------------|------------------------------------------------------------------|
+//! | 0      | u64  | `session`               | The session's id.                                                |
+//! | 8      | u64  | `sequence`              | The command's sequence number.                                   |
+//! | 16     | u16  | `acknowledged_distance` | `sequence` minus `acknowledged_below`.                           |
+//! | 18     | u16  | `parts`                 | Reserved, and must be zero.                                      |
+//! | 20     | u16  | `operation`             | The operation's id.                                              |
+//! | 22     | u16  | `flags`                 | Bit 0: `events_received` follows. Bits 1-2: `Level`. Others: 0.  |
 //!
-//!  ... the operation's own bytes
-//! ```
+//! The header is followed by `events_received` (a `u64`) if its flag is set, and then by the operation's arguments.
 //!
-//! * `acknowledged_below` is stored as its distance below `sequence`. The client will not ask again for the outputs of
-//!   commands with lower sequence numbers.
-//! * `parts` must be zero.
-//! * Bit 0 of `flags` is set if `events received` follows. Bits 1-2 hold the consistency level. All other bits are
-//!   zero.
-//! * A command of level `None` has session 0, sequence 0 and distance 0.
+//! * With `acknowledged_below`, the client promises not to ask again for the outputs of commands with lower sequence
+//!   numbers.
+//! * `events_received` is the number of the last event that the client has received. An *event* is a message that the
+//!   state machine publishes to a session.
+//! * In a command of level `None`, the first three fields are zero.
 
 use margay_types::{OperationId, SequenceNumber, SessionId};
 use zerocopy::little_endian::{U16, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The operation id with which a client abandons a command. The client sends it under the command's sequence number. If
-/// this skip is applied first, it uses up the number, and the original command is never applied.
+/// The operation id with which a client abandons a command. The client sends a `SKIP` under the sequence number of that
+/// command. If the `SKIP` is applied first, it uses up the number, and the abandoned command is never applied.
 pub const SKIP: OperationId = OperationId::new(0xFFFF);
 
 /// The size of a `CommandHeader`, in bytes.
 pub const COMMAND_HEADER_BYTES: usize = 24;
 
 const EVENTS_RECEIVED_FLAG: u16 = 1;
+/// The position of the consistency level in `flags`. Its values are 0 for `Sequential`, 1 for `Linearizable` and 2 for
+/// `None`.
 const LEVEL_SHIFT: u32 = 1;
 const LEVEL_MASK: u16 = 0b110;
 
@@ -37,7 +41,7 @@ const LEVEL_MASK: u16 = 0b110;
 /// waits for the events that the command publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
-    /// The command is answered as soon as it is applied. Its events follow.
+    /// The command is answered as soon as it is applied, without waiting for the delivery of its events.
     #[default]
     Sequential,
     /// The command is answered when its events have been received by all sessions to which they were published. The
@@ -74,8 +78,8 @@ pub enum HeaderError {
     /// The header has an unknown flag or consistency level.
     #[error("the command has flags of another version")]
     Flags,
-    /// The numbers contradict each other. For example, there is a session but no sequence number, a sequence number but
-    /// no session, or `acknowledged_below` would be less than 1.
+    /// The session, the sequence number and the acknowledgement are inconsistent. For example, a command with a session
+    /// has sequence number 0, or its `acknowledged_below` would be less than 1.
     #[error("session, number and acknowledgement of the command contradict each other")]
     Numbers,
     /// The reserved field `parts` is not zero.
@@ -163,8 +167,8 @@ impl CommandHeader {
         self
     }
 
-    /// Returns this header with the flag `events received` set. The caller must append the number of the last received
-    /// event after the header.
+    /// Returns this header with the flag that announces `events_received`. The caller must append that `u64`, the
+    /// number of the last received event, after the header.
     #[must_use]
     pub fn with_events_received(mut self) -> Self {
         self.flags = (self.flags.get() | EVENTS_RECEIVED_FLAG).into();
@@ -172,8 +176,8 @@ impl CommandHeader {
     }
 
     /// Updates `acknowledged_below` in an encoded command. A client calls this before it sends or resends the command,
-    /// to acknowledge the outputs that it has received in the meantime. Does nothing if `payload` is not a command with
-    /// a session.
+    /// to acknowledge the outputs that it has received in the meantime. Does nothing if the command has no session, or
+    /// if `payload` is shorter than a header.
     ///
     /// # Panics
     /// Panics if `acknowledged_below` is above the command's sequence number or more than 65,535 below it, as
@@ -194,8 +198,8 @@ impl CommandHeader {
         header.acknowledged_distance = distance.into();
     }
 
-    /// Completes the header of a session's command before the arguments are appended to `payload`. Sets the level if
-    /// `level` is `Linearizable`, and appends `events_received` if it is given.
+    /// Adds the optional settings to the encoded header in `payload`: the level, if it is `Linearizable`, and
+    /// `events_received`, if it is given. Call this before appending the operation's arguments.
     ///
     /// # Panics
     /// Panics if `payload` is not exactly one header, or if a header without a session is made `Linearizable`.

@@ -10,7 +10,7 @@ use crate::entries::settings::Settings;
 use margay_types::{Index, SessionId};
 use zerocopy::FromBytes;
 
-/// The numbers by which the header of a log record identifies the kind of its entry.
+/// The values of the `kind` field in the header of a log record. Kind 4 is decoded elsewhere: see `InputError::Kind`.
 mod kind {
     pub(super) const NO_OP: u8 = 1;
     pub(super) const CONFIGURATION: u8 = 2;
@@ -27,16 +27,16 @@ mod kind {
 
 /// A committed log entry, decoded so that a `Host` (the runner of a state machine) can apply it.
 ///
-/// Other programs match on this enum without a `_` arm, so it must get neither a new variant nor `non_exhaustive`. A
-/// new kind of entry belongs in a separate `non_exhaustive` enum, with its own method of `Host` to apply it.
-/// [`Self::decode`] must continue to refuse that kind with [`InputError::Kind`].
+/// Other programs match on this enum without a `_` arm, so do not add a variant or `non_exhaustive`. Put a new kind of
+/// entry into a separate `non_exhaustive` enum, and give `Host` a new method to apply it. [`Self::decode`] must
+/// continue to refuse that kind with [`InputError::Kind`].
 #[derive(Clone, Copy, Debug)]
 pub enum Input<'a> {
     /// The first entry of a term. It postpones the expiry of sessions, because clients need time to find the new
     /// leader.
     NoOp,
-    /// A membership change. Applying it does nothing. If the entry records a forced recovery, the caller reports that
-    /// separately, with `Host::on_recovered`.
+    /// A membership change. Applying it does nothing. If an operator forced the change without a quorum, the caller
+    /// must also call `Host::on_recovered`.
     Configuration,
     /// A command for the state machine.
     Command(CommandView<'a>),
@@ -44,10 +44,10 @@ pub enum Input<'a> {
     Open(&'a Open),
     /// Closes a session at its client's request.
     Close(SessionId),
-    /// Expires the listed sessions, except those whose timeout has not elapsed when the entry is applied.
+    /// Expires each listed session whose timeout has elapsed by the time of this entry.
     ///
-    /// Two special forms of the list begin with the id 0. They instead assign a session's owner (`Ownership`), or
-    /// revoke a session (`SessionNumber::revocation`).
+    /// A list that begins with the id 0 expires nothing. It encodes either the assignment of a session's owner
+    /// (`Ownership`) or the revocation of a session (`SessionNumber::revocation`).
     Expire(&'a [SessionNumber]),
     /// Records the keep-alives of idle sessions, which restarts their timeouts.
     Refresh(&'a [Refresh]),
@@ -55,11 +55,11 @@ pub enum Input<'a> {
     Tick,
     /// Declares that the earlier entry at this index is skipped, because it could not be applied.
     Skip(Index),
-    /// Declares that one call into the state machine, at an earlier entry, is skipped.
+    /// Declares that one call into the state machine, made by an earlier entry, is skipped.
     SkipCallback(Callback),
     /// Marks the index at which the state is saved as a checkpoint (a snapshot).
     Checkpoint,
-    /// Changes only the group's limits, from this entry on. `Raise` changes all settings.
+    /// Changes only the group's limits, from this entry on. To change other settings too, use `Raise`.
     Settings(Limits),
     /// Replaces all settings of the group from this entry on. It is named after its main use, which is to raise
     /// (upgrade) the cluster version or the version of the state machine.
@@ -71,8 +71,8 @@ pub enum Input<'a> {
 pub enum InputError {
     /// The entry's kind is invalid, belongs to a newer version, or is 4.
     ///
-    /// Kind 4 is valid, but is not decoded here. It is a command whose log entry the state machine may retain as part
-    /// of its state. Decode it as a `KeepingEntry`.
+    /// Kind 4 is valid, but must be decoded as a `KeepingEntry`. It denotes a command whose log entry the state machine
+    /// may retain as part of its state.
     #[error("entries of kind {0} are not known to this version")]
     Kind(u8),
     /// The entry is a command with an invalid header.
@@ -134,6 +134,7 @@ impl<'a> Input<'a> {
     }
 }
 
+/// Decodes `payload` as a list of at most `count_max` fixed-size elements.
 fn list<T>(payload: &[u8], count_max: usize) -> Result<&[T], InputError>
 where
     T: FromBytes + zerocopy::Immutable + zerocopy::KnownLayout + zerocopy::Unaligned,

@@ -4,9 +4,12 @@
 //! are therefore replicated: they are chosen when the group is created, changed by a settings entry, and stored in
 //! every checkpoint (snapshot). The limits on events and timers are constants.
 //!
-//! A *cached output* is the result of a command, stored until the client acknowledges it so that a retry gets the same
-//! result. A *pending event* is a notification from the state machine to a session, stored until the log records its
-//! receipt. It can be dropped earlier if it exceeds a limit, or is older than the session's timeout.
+//! A *cached output* is the result of a command. It is stored until the client acknowledges it, so that a retry gets
+//! the same result.
+//!
+//! A *pending event* is a notification from the state machine to a session. It is stored until a log entry records that
+//! the client has received it. It can be dropped earlier if the session has too many pending events, or if the event is
+//! older than the session's timeout.
 
 use margay_types::SequenceNumber;
 use zerocopy::little_endian::{U32, U64};
@@ -34,19 +37,19 @@ pub const PENDING_EVENTS_MAX: usize = 1_024;
 /// events are dropped. Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
 pub const PENDING_EVENT_BYTES_MAX: u64 = 1 << 20;
 
-/// The limit on the total size of the pending (unacknowledged) events of all sessions of a group, in bytes. While the
-/// total is higher, each session is limited to an equal share of this size.
+/// The soft limit on the total size of the pending (unacknowledged) events of all sessions of a group, in bytes. While
+/// the total is higher, each session is limited to an equal share of this size.
 ///
-/// The total can stay above the limit, because a session's events are trimmed only by an entry that concerns that
-/// session, and its newest event is never trimmed.
-/// Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
+/// The total can stay above the limit for two reasons. A session's events are trimmed only when an entry concerns that
+/// session. And a session's newest event is never trimmed. Test:
+/// `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
 pub const GROUP_EVENT_BYTES_MAX: u64 = 256 << 20;
 
-/// The maximum number of sessions that one entry ends because they have too many pending events. This applies only
-/// before cluster version `Rules::READERS`.
+/// The maximum number of sessions that one entry can end for having too many pending events. This applies only before
+/// cluster version `Rules::READERS`.
 ///
-/// If more sessions overflow, the others receive no events after the lost ones. Each of them ends at its next event,
-/// command or keep-alive. Test: `sessions_that_overflow_together_end_over_several_entries`.
+/// Any further session that overflows stays open for now, but receives no events newer than those that it has lost. It
+/// ends at its next event, command or keep-alive. Test: `sessions_that_overflow_together_end_over_several_entries`.
 pub(crate) const OVERFLOWS_PER_ENTRY_MAX: usize = 64;
 
 /// The maximum number of timers in a group. Scheduling another one fails with `TimerError::TooMany`.
@@ -63,9 +66,9 @@ pub const TIMERS_PER_ENTRY_MAX: usize = 32;
 /// `TimerError::TooFar`. Test: `a_timer_a_thousand_years_ahead_is_an_error`.
 pub const TIMER_NS_MAX: u64 = 100 * 365 * 24 * 3_600 * 1_000_000_000;
 
-/// The minimum period of a timer, and the minimum delay of a timer that is set by another timer, in nanoseconds.
-/// Shorter values are raised to this one, so that timers cannot keep a group busy without time passing.
-/// Test: `a_timer_that_sets_itself_waits_ten_milliseconds`.
+/// The minimum period of a timer, in nanoseconds. It is also the minimum delay of a timer that is set while another
+/// timer fires. Shorter values are rounded up, so that timers cannot keep a group busy without time passing. Test:
+/// `a_timer_that_sets_itself_waits_ten_milliseconds`.
 pub const TIMER_NS_MIN: u64 = 10_000_000;
 
 /// The default of `Limits::window`. It is a `u16` because a command's header has 16 bits for the distance to the oldest
@@ -83,8 +86,9 @@ const OUTPUT_BYTES_MAX: u32 = 64 << 10;
 /// The limits on one group's sessions, and on the command outputs that are cached to answer retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The maximum number of commands that a session has sent and whose outputs it has not acknowledged. Further
-    /// commands are refused with `WindowFull`. Test: `a_full_window_refuses_and_an_acknowledgement_opens_it`.
+    /// The maximum number of unacknowledged commands of one session. A command is unacknowledged until the client
+    /// confirms that it has received the output. Further commands are refused with `WindowFull`. Test:
+    /// `a_full_window_refuses_and_an_acknowledgement_opens_it`.
     pub window: u16,
     /// The maximum number of open sessions. Further sessions are refused with `TooManySessions`, normally by the leader
     /// and without appending an entry. The limit is checked again when an entry is applied.
@@ -97,16 +101,17 @@ pub struct Limits {
     /// `a_command_that_lets_go_of_outputs_has_their_room`.
     pub session_cache_bytes_max: u64,
     /// The maximum total size of the cached outputs of all sessions, in bytes. If a command's output might not fit, the
-    /// leader refuses the command with `Overloaded`, without appending it. Sessions with many cached outputs, and
-    /// sessions of idempotency keys, are refused before the cache is full.
+    /// leader refuses the command with `Overloaded`, without appending it. Two kinds of commands are refused before the
+    /// cache is full: those with an idempotency key, and those whose session has many cached outputs.
     ///
-    /// A command can also be refused when its entry is applied. Its sequence number can then be used again.
-    /// Tests:
+    /// The limit is checked again when the entry is applied. A command that is refused at that point does not use up
+    /// its sequence number. Tests:
     /// `outputs_of_all_sessions_under_way_count_against_the_cache_of_the_group`,
     /// `a_full_group_cache_refuses_and_leaves_the_number_free`.
     pub group_cache_bytes_max: u64,
-    /// The maximum size of one output, in bytes, even if its operation declares a higher limit. A larger output is
-    /// replaced by an error. Test: `an_output_above_the_limit_is_replaced_by_an_error_that_is_kept`.
+    /// The maximum size of one output, in bytes. It applies even to a command for which the state machine declares a
+    /// higher limit. A larger output is replaced by an error. Test:
+    /// `an_output_above_the_limit_is_replaced_by_an_error_that_is_kept`.
     pub output_bytes_max: u32,
 }
 

@@ -6,12 +6,14 @@
 //!  close     session u64
 //!  expire    a list of: session u64
 //!  refresh   a list of: session u64 | acknowledged below u64 | events received u64
-//!  skip      index u64, or: index u64 | number of the callback u64
+//!  skip      index u64                           to skip a whole entry
+//!            index u64 | callback number u64     to skip one call into the state machine
 //!  settings  only the limits (see `limits.rs`), or all settings (see `settings.rs`)
 //!  no-op, configuration, tick, checkpoint: this crate does not read their payloads
 //! ```
 //!
-//! An expire entry whose list begins with 0 has a special meaning: see `host/owning.rs` and `host/revoking.rs`.
+//! An expire entry whose list begins with 0 instead assigns a session's owner (`host/owning.rs`) or revokes a session
+//! (`host/revoking.rs`).
 
 use margay_types::Overflow;
 use margay_types::{ClientId, Index, SequenceNumber, SessionId};
@@ -49,9 +51,11 @@ pub struct Open {
 impl Open {
     /// Creates the payload that opens a session for `client`.
     ///
-    /// The client numbers its attempts to open a session. Repeating an attempt returns the same session while that is
-    /// open, and a higher attempt replaces the client's previous session. Neither applies to a session that an operator
-    /// has revoked. An attempt from `keyed_attempt` replaces no session.
+    /// The client numbers its attempts to open a session. Repeating an attempt returns the same session, as long as
+    /// that session is open. A higher attempt replaces the client's previous session. There are two exceptions:
+    ///
+    /// * A session that an operator has revoked is neither returned nor replaced.
+    /// * An attempt number from `keyed_attempt` replaces no session.
     ///
     /// # Panics
     /// Panics if the timeout is out of range.
@@ -79,9 +83,9 @@ impl Open {
 
     /// Returns the attempt number for a request that has an idempotency key.
     ///
-    /// Each idempotency key gets a session of its own, and the attempt number then identifies the request. It contains
-    /// the upper 56 bits of `fingerprint`, a hash of the request. Its top eight bits are a marker, which makes it far
-    /// larger than any number that a client reaches by counting its attempts.
+    /// Each idempotency key gets a session of its own, whose attempt number identifies the request. The low 56 bits of
+    /// the number come from `fingerprint`, a hash of the request. The top eight bits are the marker `0xA5`. An ordinary
+    /// client counts its attempts, and never reaches such a large number.
     #[must_use]
     pub const fn keyed_attempt(fingerprint: u64) -> u64 {
         0xA5 << 56 | fingerprint >> 8
@@ -173,7 +177,7 @@ impl Refresh {
     }
 }
 
-/// The encoding of a session id in a close or expire entry.
+/// A session id as it is encoded in a close or expire entry.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned,
 )]
@@ -194,15 +198,18 @@ impl SessionNumber {
     }
 }
 
-/// The payload of an entry that skips an earlier entry, which the state machine could not apply.
+/// The payload of an entry that declares an earlier entry skipped, because the state machine could not apply it.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned,
 )]
 #[repr(C)]
 pub struct Skip(U64);
 
-/// Identifies one call into the state machine, for a command, a timer, or the start or end of a session. As the payload
-/// of a skip entry, it skips only this call and not the rest of the call's entry.
+/// Identifies one call into the state machine. Such a call applies a command, fires a timer, or reports the start or
+/// end of a session.
+///
+/// This is also the payload of a skip entry that omits only this call. The rest of the entry that makes the call is
+/// still applied.
 #[derive(
     Clone,
     Copy,
@@ -224,8 +231,7 @@ pub struct Callback {
 }
 
 impl Callback {
-    /// Identifies the call with the given number among those of the entry at `index`. Each entry numbers its calls from
-    /// 1.
+    /// Identifies call `number` of the entry at `index`. The calls of each entry are numbered from 1.
     #[must_use]
     pub fn new(index: Index, number: u64) -> Self {
         Self {

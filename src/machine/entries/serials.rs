@@ -1,8 +1,13 @@
 //! Computes serial numbers, which state machines use for versions and fencing tokens.
 //!
-//! A log index can go back after a forced recovery (in which an operator lets a group continue without its quorum),
-//! after a restore from a backup, or when a keyspace is deleted and created again. Each of these therefore begins a new
-//! *era*. A serial number is the index of an entry plus a base that grows with each era.
+//! Such numbers must keep growing, but a group's log index can go back in three cases:
+//!
+//! * An operator forces the group to continue without its quorum.
+//! * The group is restored from a backup.
+//! * Its keyspace is deleted and created again.
+//!
+//! In each case, the group begins a new *era*. A serial number is the index of an entry plus a base that grows with
+//! each era.
 
 /// The number of serial numbers in one era, which is enough for three years at 100,000 entries per second. A group that
 /// uses more may repeat some of them in its next era. The first 900 eras stay below 2^53, so that JSON parsers
@@ -18,8 +23,8 @@ pub(crate) fn serial_base(era: u64) -> u64 {
     era.min(ERA_MAX) * ERA_SERIALS
 }
 
-/// Returns the serial number of the entry at `index`, in the same era (range of serial numbers) as the serial number
-/// `near`.
+/// Returns the serial number of the entry at `index`. `near` is any serial number of the same era (range of serial
+/// numbers), and supplies the era's base.
 #[must_use]
 pub const fn serial_at(near: u64, index: u64) -> u64 {
     (near - near % ERA_SERIALS).saturating_add(index % ERA_SERIALS)

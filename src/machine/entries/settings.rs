@@ -4,9 +4,9 @@
 //! stores its settings: in the record of its creation, in every entry that changes them, and in every checkpoint
 //! (snapshot).
 //!
-//! One setting is the *rules*, or cluster version: the version of Margay's own behaviour. Groups at `Rules::FIRST` were
-//! created without stored settings. They use the limits in their checkpoints, and the binary's constants for everything
-//! else.
+//! One setting is the cluster version, which the code calls the *rules*. It is the version of Margay's own behaviour.
+//! Groups at `Rules::FIRST` were created without stored settings. They take their limits from their checkpoints, and
+//! everything else from the binary's constants.
 //!
 //! ```text
 //!  0        32          34                 36                    40
@@ -15,15 +15,15 @@
 //!  each output limit:  operation u16 | zero u16 | maximum bytes u32
 //! ```
 //!
-//! The list of output limits has one element for each command. It can also carry two more values, under reserved
-//! operation ids:
+//! The list of output limits has one element for each command. Two unrelated settings may be appended to this list, as
+//! elements with reserved operation ids:
 //!
-//! * The *era* selects the range of the group's serial numbers, such as versions and fencing tokens. A group begins in
-//!   a later era if, for example, a deleted keyspace had the same name. The list then has an extra element with the id
-//!   `ERA`, whose size field holds the era.
-//! * The *shape* describes how the state machine's types are encoded. Since [`Rules::TRUST`], the list may end with an
-//!   element with the id `SHAPE`, whose size field holds the length of the shape. The bytes of the shape follow, padded
-//!   with zeros to a whole number of elements.
+//! * The *era* selects the range of the group's serial numbers (its versions and fencing tokens). For example, a group
+//!   begins in a later era if it replaces a deleted group whose numbers it must not repeat. The era is stored in the
+//!   `bytes_max` field of an element with the id `ERA`.
+//! * The *shape* (since [`Rules::TRUST`]) describes how the state machine's types are encoded. Its length is stored in
+//!   the `bytes_max` field of an element with the id `SHAPE`. Its bytes fill the rest of the list, padded with zeros to
+//!   a whole number of elements.
 
 use crate::entries::limits::{Limits, LimitsLayout};
 use alloc::vec::Vec;
@@ -32,7 +32,7 @@ use zerocopy::little_endian::{U16, U32};
 use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// The maximum number of commands that a state machine can have. The limit exists because one settings entry lists all
-/// commands. Encoding the settings of a machine with more commands panics.
+/// commands. `Settings::encode` panics if there are more.
 pub const OUTPUTS_MAX: usize = 4_096;
 
 /// The reserved operation id of the list element that holds the era.
@@ -148,7 +148,7 @@ impl<'a> Settings<'a> {
     }
 
     /// Encodes these settings for a group that begins in `era`, which selects the range of its serial numbers. Raises
-    /// the rules to at least `Rules::READERS`, the first that support eras.
+    /// `rules` to at least `Rules::READERS`, the first cluster version that supports eras.
     #[must_use]
     pub fn encode_in_era(&self, era: u32) -> Vec<u8> {
         let era = OutputLimit {
@@ -197,6 +197,7 @@ impl<'a> Settings<'a> {
         .encode()
     }
 
+    /// Encodes the settings without checking the number of commands against `OUTPUTS_MAX`.
     fn write(&self) -> Vec<u8> {
         let outputs = u16::try_from(self.outputs.len()).expect("commands and shapes have limits");
         let head = SettingsHeader {

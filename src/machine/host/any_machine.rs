@@ -18,8 +18,10 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{OperationId, SessionId};
 
-/// The object-safe interface of a state machine. It is implemented for every type that implements `Operations`. Each
-/// method forwards to a method of `Machine` or `Operations`, and is documented there.
+/// The object-safe interface of a state machine. It is implemented for every type that implements `Operations`, by
+/// forwarding to the methods of `Machine` and `Operations`.
+///
+/// The error `Unfit` means that an operation is unknown, or that its bytes do not decode.
 pub(crate) trait AnyMachine: core::any::Any {
     fn apply(
         &mut self,
@@ -27,12 +29,14 @@ pub(crate) trait AnyMachine: core::any::Any {
         scope: CallbackScope<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit>;
+    /// Applies a command whose log entry the machine may keep as part of its state.
     fn apply_kept(
         &mut self,
         call: (Call<'_>, Keep<'_>),
         scope: CallbackScope<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit>;
+    /// Gives a machine that was restored from a checkpoint one of the log entries that it keeps.
     fn reinstate<'a>(
         &mut self,
         operation: OperationId,
@@ -41,6 +45,7 @@ pub(crate) trait AnyMachine: core::any::Any {
     ) -> Result<(), Unfit>;
     fn on_session(&mut self, session: SessionId, change: SessionChange, scope: CallbackScope<'_>);
     fn on_timer(&mut self, key: TimerKey, scope: CallbackScope<'_>);
+    /// Answers a query.
     fn answer(
         &self,
         operation: OperationId,
@@ -48,15 +53,25 @@ pub(crate) trait AnyMachine: core::any::Any {
         view: &View,
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit>;
+    /// Takes a copy of the state, to be encoded later as a checkpoint (a snapshot).
     fn freeze(&self, version: u32) -> Box<dyn Frozen>;
+    /// Adds to `digest` any state that the machine does not serialise itself.
     fn digest(&self, digest: &mut Digest);
+    /// Returns how full the machine is, if it reports that.
     fn fullness(&self) -> Option<Fullness>;
+    /// Returns the id and the encoded bytes of a command that frees disk space or memory, if the machine has one to
+    /// offer.
     fn cleanup(&self) -> Option<(OperationId, Vec<u8>)>;
     fn gauges(&self, gauges: &mut Gauges);
+    /// Lets the machine prefetch the data for an upcoming command.
     fn look_ahead(&self, next: NextCommand<'_>);
+    /// Upgrades the machine to `version`, with the given encoded options.
     fn raise(self: Box<Self>, version: u32, options: &[u8]) -> MachineResult;
+    /// Replaces the machine's options. `version` is the version that encoded them.
     fn alter(self: Box<Self>, version: u32, options: &[u8]) -> MachineResult;
+    /// Returns whether the encoded command must be refused during this shortage of disk space or memory.
     fn needs_room(&self, operation: OperationId, bytes: &[u8], shortage: Shortage) -> bool;
+    /// Returns the machine's estimate of the memory that applying the encoded command would take.
     fn growth_bytes(&self, operation: OperationId, bytes: &[u8]) -> Result<usize, Unfit>;
 }
 

@@ -1,9 +1,12 @@
-//! Makes the calls into the state machine for commands, timers, and the start and end of sessions.
+//! Makes the calls into the state machine that apply a command, fire a timer, or report the start or end of a session.
 //!
-//! Such a call is a *callback*. A callback may panic, which stops the host (the runner of the state machine) until the
-//! machine is corrected or an operator skips that callback. So all callbacks go through `Host::call`, which numbers
-//! them within their entry, omits the skipped ones, and catches panics. The events that a callback publishes are added
-//! to their sessions after it has returned.
+//! Such a call is a *callback*. A panic in a callback stops the host (the runner of the state machine). To get past it,
+//! an operator either corrects the machine or appends a *skip entry* that names the callback.
+//!
+//! `Host::call` therefore numbers the callbacks within their entry, omits the skipped ones, and catches panics. When a
+//! callback has returned, the events that it published are added to their sessions.
+//!
+//! A callback can also *pause*: it returns with its work unfinished, and is resumed later.
 
 use crate::entries::limits::TIMERS_PER_ENTRY_MAX;
 use crate::entries::payload::Callback;
@@ -28,7 +31,7 @@ use margay_types::Rules;
 const COPIED_BYTES_MAX: usize = 1 << 10;
 
 impl Host {
-    /// Returns the call into the state machine that has stopped this host, if a call has.
+    /// Returns the call into the state machine that caused this host to stop, if any.
     #[must_use]
     pub fn failed_callback(&self) -> Option<Callback> {
         self.skips.as_ref()?.failed
@@ -131,7 +134,8 @@ impl Host {
         self.stop(callback.index(), operation, StopReason::Panicked, message)
     }
 
-    /// Adds the events that a callback has published to the queues of their sessions.
+    /// Adds the events that a callback has published to the queues of their sessions. An event is listed once for each
+    /// receiver, in adjacent elements with the same `ordinal`.
     fn deliver_events(&mut self, entry: Entry, effects: &mut SideEffects) {
         let mut waiting = core::mem::take(&mut effects.publications.queued);
         for receivers in waiting.chunk_by(|one, next| one.ordinal == next.ordinal) {
@@ -158,18 +162,17 @@ impl Host {
         effects.publications.queued = waiting;
     }
 
-    /// Returns whether the host itself ends a session whose event queue overflows, if that session has the policy
-    /// `Overflow::EndSession`.
+    /// Returns whether the host is responsible for enforcing `Overflow::EndSession`, the policy that ends a session
+    /// whose event queue overflows.
     ///
-    /// Since cluster version `Rules::READERS`, it does not. The host knows only the acknowledgements in the log, so it
-    /// may drop events that the client has in fact received. The decision is left to the code that sees an actual gap
-    /// in the client's events.
+    /// Since cluster version `Rules::READERS`, the host's caller enforces it instead. The host sees only logged
+    /// acknowledgements, so it cannot tell whether the client has really missed a dropped event.
     pub(crate) fn ends_overflowed_sessions(&self) -> bool {
         self.rules < Rules::READERS
     }
 
-    /// Trims a session's unacknowledged events to their limits. If the host must end the session because of the
-    /// overflow, notes that for the end of the entry.
+    /// Trims a session's unacknowledged events to their limits. If the session must end because of the overflow,
+    /// records it in `effects`. The session is then ended after the rest of the entry is applied.
     pub(crate) fn trim_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
         if !self.sessions.try_bound_events(slot, entry.time) && self.ends_overflowed_sessions() {
             let session = self.sessions.id_at(slot);
@@ -204,10 +207,10 @@ impl Host {
         Ok(())
     }
 
-    /// Applies an entry that skips `callback`. This restarts the timeouts of all sessions, because a stopped group
-    /// cannot record keep-alives.
+    /// Applies the skip entry that names `callback`. This restarts the timeouts of all sessions, because no keep-alives
+    /// could be recorded while the failed callback had stopped the group.
     ///
-    /// If this host has already run the callback, its state is wrong from that point on, and it stops with
+    /// If this host has already run the callback instead of omitting it, its state is wrong. It then stops with
     /// `SkipCameLate`.
     pub(crate) fn apply_callback_skip(
         &mut self,
@@ -215,7 +218,8 @@ impl Host {
         callback: Callback,
     ) -> Result<Code, Stopped> {
         let skips = self.skips.get_or_insert_default();
-        // If the skip is still announced, its entry made no callback with that number, so there was nothing to omit.
+        // `call` removes a skip from `announced` when it omits the callback. If the skip is still there, the earlier
+        // entry made no callback with that number, which is harmless.
         if skips.announced.remove(&callback) || skips.skipped.contains(&callback) {
             skips.skipped.insert(callback);
             self.sessions.floors_mut().refresh_all(entry.time);

@@ -11,13 +11,14 @@ impl Host {
         self.chain.value()
     }
 
-    /// Returns the values of the effect chain at the last 16 indexes that are multiples of 4,096, in ascending order.
+    /// Returns long-term samples of the effect chain, oldest first. A sample is taken at every 4,096th index, and the
+    /// last 16 are kept.
     pub fn chain_history(&self) -> impl Iterator<Item = (Index, [u8; 16])> {
         self.chain.history().iter().copied()
     }
 
-    /// Returns the values of the effect chain at the last 16 indexes that are multiples of 64, in ascending order. Only
-    /// indexes that were applied since this host was created or restored are included.
+    /// Returns short-term samples of the effect chain, oldest first. A sample is taken at every 64th index, and the
+    /// last 16 are kept. A newly created or restored host has none.
     pub fn recent_chains(&self) -> impl Iterator<Item = (Index, [u8; 16])> {
         self.chain.recent().iter().copied()
     }

@@ -7,21 +7,29 @@
 //! The state may be large, so there are two steps. `Host::freeze` takes a cheap copy, in which the large collections
 //! are copy-on-write. `FrozenHost::encode_to` can then run on another thread, and writes the bytes piece by piece.
 //!
-//! The format depends on the group's *rules* (its cluster version), and not on the binary. So a node can go back to an
-//! older binary until the rules are raised.
+//! A newer binary does not by itself write a newer format. The group's *rules* (its cluster version) must allow that
+//! format first. So a node can go back to an older binary until the rules are raised.
+//!
+//! A checkpoint has these parts, in this order. Each list begins with its length, a `u32`.
 //!
 //! ```text
-//!  magic "MGCP" | format u16 | name of the machine
-//!  | format 1: machine version, options, limits             later formats: settings, see `settings.rs`
-//!  | index u64, term u32, log time u64
-//!  | format 5: the log entries that the machine keeps as part of its state, see `live_set.rs`
-//!  | effect chain, a hash of all results (16 bytes) | its earlier values: count u32, (index u64, 16 bytes)*
-//!  | indexes of skipped entries: count u32, u64* | time of the last refresh of all sessions u64
-//!  | ended sessions: count u32, (session, client, attempt, reason)*             in the order of their ends
-//!  | open sessions:  count u32, (session, client, .., outputs: count u32, ..)*  by ascending id
-//!  | since format 3: timers and skipped callbacks, see `supplement.rs`
-//!  | since format 4: time of the last extension of all sessions u64, base of serial numbers u64
-//!  | format 1: length of the residual u64 | residual, up to the end
+//!  formats  part
+//!  all      magic "MGCP", format u16, name of the machine
+//!  1        machine version, options, limits
+//!  2-5      settings, see `settings.rs`
+//!  all      index u64, term u32, log time u64
+//!  5        the log entries that the machine keeps as part of its state, see `live_set.rs`
+//!  all      effect chain (a running hash of all results), 16 bytes
+//!  all      list of earlier values of the effect chain: index u64, 16 bytes
+//!  all      list of the indexes of skipped entries: u64
+//!  all      time at which the timeouts of all sessions were last restarted, u64
+//!  all      list of ended sessions, in the order in which they ended
+//!  all      list of open sessions with their cached outputs, by ascending id
+//!  3-5      timers and skipped callbacks, see `supplement.rs`
+//!  4-5      time at which a new leader last postponed the expiry of all sessions, u64
+//!  4-5      base that is added to an index to get a serial number, u64
+//!  1        length of the residual, u64
+//!  all      residual, up to the end
 //! ```
 
 use crate::encoding::pieces::{CountingSink, Sink};
@@ -48,11 +56,11 @@ pub(super) const FORMAT_1: u16 = 1;
 pub(super) const FORMAT_2: u16 = 2;
 /// Adds events, timers and skipped callbacks.
 pub(super) const FORMAT_3: u16 = 3;
-/// Adds the time at which a new leader last extended the sessions, and the base of serial numbers.
+/// Adds the time at which a new leader last postponed the expiry of all sessions, and the base of serial numbers.
 pub(super) const FORMAT_4: u16 = 4;
-/// Adds the list of log entries that the machine keeps as part of its state. This format is not written before the
-/// machine has kept an entry. Until then, another replica may run a binary that cannot keep entries, and the two
-/// replicas must write the same bytes.
+/// Adds the list of log entries that the machine keeps as part of its state. This format is written only once the
+/// machine has kept an entry. Before that, some replicas may run a binary that lacks this format, and all replicas must
+/// write the same bytes.
 pub(super) const FORMAT_5: u16 = 5;
 
 /// A copy of a host's state at one index, which can be encoded as a checkpoint (a snapshot) later and on another
@@ -66,14 +74,17 @@ pub struct FrozenHost {
     chain: [u8; 16],
     /// Earlier values of the effect chain.
     history: VecDeque<(Index, [u8; 16])>,
-    /// The indexes of the skipped entries whose skip entry has not been applied yet.
+    /// The indexes of the entries that were skipped. An index stays here until the later entry that orders the skip is
+    /// applied.
     skipped: shared::Map<u64, ()>,
     sessions: SessionTable,
     /// The timers and skipped callbacks. `None` before `Rules::EVENTS`.
     supplement: Option<Supplement>,
-    /// The base of serial numbers. `None` before `Rules::READERS`.
+    /// The base that is added to an index to get a serial number, such as a fencing token. `None` before
+    /// `Rules::READERS`.
     serial_base: Option<u64>,
-    /// The entries that the machine keeps. `None` if it has never kept an entry.
+    /// The log entries that the machine keeps as part of its state. `None` if it has never kept an entry, and before
+    /// `Rules::KEEPING`.
     live: Option<LiveSet>,
     residual: Box<dyn Frozen>,
 }
@@ -103,16 +114,16 @@ const _: () = {
 };
 
 impl Host {
-    /// Takes a copy of the current state for a checkpoint (a snapshot). This is quick if the state machine's `freeze`
-    /// is.
+    /// Takes a copy of the current state for a checkpoint (a snapshot). The cost depends mainly on the state machine's
+    /// own `freeze`.
     ///
     /// # Errors
     /// Fails if the host has stopped, if an entry is only partly applied, or if the state machine panics.
     ///
     /// For a machine that keeps log entries as part of its state, this also fails in two more cases:
     ///
-    /// * The machine was restored, and has not been given all these entries again yet.
-    /// * The machine has released such an entry in a read-only call.
+    /// * The machine was restored from a checkpoint, and has not got all its kept entries back yet.
+    /// * The machine has released a kept entry in a read-only call.
     pub fn freeze(&self) -> Result<FrozenHost, Stopped> {
         if let Some(stopped) = self.stopped() {
             return Err(stopped.clone());
@@ -188,8 +199,8 @@ impl FrozenHost {
         self.encode_to(out);
     }
 
-    /// Writes the encoded checkpoint to `sink`, piece by piece. Format 1 encodes the state machine's own state twice,
-    /// because its length precedes it.
+    /// Writes the encoded checkpoint to `sink`, piece by piece. In format 1, the state machine's state is encoded
+    /// twice: once to measure its length, and once to write it.
     pub fn encode_to(&self, sink: &mut dyn Sink) {
         sink.put(&MAGIC);
         match &self.in_force {
@@ -262,6 +273,8 @@ pub(super) fn put_bytes(sink: &mut dyn Sink, bytes: &[u8]) {
     sink.put(bytes);
 }
 
+/// Writes the ended and the open sessions. `events` writes each session's pending events, and is `None` before format
+/// 3.
 fn encode_sessions(sessions: &SessionTable, mut events: Option<KnownEvents>, sink: &mut dyn Sink) {
     put_u64(sink, sessions.floors().refreshed.number());
     put_count(sink, sessions.ended_count());

@@ -1,4 +1,5 @@
-//! Applies commands exactly once and in the order of their session.
+//! Applies commands. The commands of a session are applied exactly once and in order. A command without a session is
+//! simply executed.
 //!
 //! Clients retry commands, so the log can contain a command several times, or out of order. Each session therefore
 //! records the highest sequence number that it has applied, and caches each output until the client acknowledges it.
@@ -30,6 +31,7 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Rules, SequenceNumber, SessionId};
 
 impl Host {
+    /// Executes, refuses or deduplicates a command, and adds its answer to `answers`. Returns its result code.
     pub(crate) fn apply_command(
         &mut self,
         entry: Entry,
@@ -85,7 +87,8 @@ impl Host {
         }
     }
 
-    /// Executes the session's next command, and caches its result.
+    /// Executes the session's next command, and caches its result. If the machine pauses in the middle of the command,
+    /// returns without answering or caching.
     fn apply_next(
         &mut self,
         entry: Entry,
@@ -142,7 +145,11 @@ impl Host {
         Ok(code)
     }
 
-    /// Runs the command in the state machine, which appends its output to `effects`.
+    /// Runs the command in the state machine, which appends its output to `effects`. Returns `Code::Output` on success.
+    ///
+    /// The command is not run if an operator has skipped it, or if it is `SKIP`, with which a client abandons a
+    /// sequence number. The host stops if the machine cannot decode the command, panics, or overwrites the bytes that
+    /// precede its output in the buffer.
     #[inline(always)]
     fn execute(
         &mut self,
@@ -191,9 +198,10 @@ impl Host {
         Ok(Code::Output)
     }
 
-    /// Checks that the session's next command is within the window of unacknowledged commands, and that its largest
-    /// possible output fits into the caches. The leader makes a stricter check before it appends a command. This one
-    /// enforces the limits whatever a leader appends.
+    /// Checks that the session's next command is within the window of unacknowledged commands. Also checks that its
+    /// largest possible output fits into the caches of the session and of the group.
+    ///
+    /// The leader makes a stricter check before it appends a command, but the host does not rely on that.
     fn check_limits(
         &self,
         slot: Slot,
@@ -216,11 +224,11 @@ impl Host {
         Ok(())
     }
 
-    /// Returns whether the session has provably applied a different command under this sequence number. `digest` is the
-    /// hash of the command in question.
+    /// Returns whether the session is known to have applied a different command under this sequence number. It compares
+    /// `digest`, the hash of the caller's command, with the hash that is stored with the cached output.
     ///
-    /// Returns `false` for a session that represents an idempotency key (see `keyed_sessions.rs`). Such a session
-    /// answers any command with its first output.
+    /// Returns `false` for a session that represents an idempotency key (see `keyed_sessions.rs`), because such a
+    /// session repeats its first output for any command.
     #[must_use]
     pub fn has_applied_another(
         &self,
@@ -284,8 +292,8 @@ impl Host {
     }
 }
 
-/// Answers a command that was not applied, with `code` and the bytes that are in the output buffer. The command's
-/// sequence number can be used again.
+/// Answers a command that was not executed, with `code` and the bytes that are in the output buffer. The command's
+/// sequence number can be used again. `code` must be a refusal, and those are numbered from `Code::NotNext` up.
 #[cold]
 fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers) {
     assert!(
@@ -295,8 +303,8 @@ fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers)
     answers.push_applied(recipient, entry.index, 0, code);
 }
 
-/// Returns the events for which the answer to a linearizable command must wait: the last of `events` for each receiving
-/// session.
+/// Returns the events for which the answer to a linearizable command must wait. `events` lists the command's events as
+/// pairs of receiver and event number. The result has the last event of each receiver.
 #[inline(never)]
 fn events_to_await(entry: Entry, events: &[(SessionId, u64)]) -> Awaited {
     let mut last = BTreeMap::new();

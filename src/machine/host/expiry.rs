@@ -9,8 +9,8 @@ use crate::host::keep_alives::KeepAlives;
 use alloc::vec::Vec;
 use margay_types::{LogTime, SessionId};
 
-/// While a timer is set, a tick entry is due at the latest this long after the previous entry. A change of leader can
-/// lose the log time since the last entry, and these ticks limit that loss.
+/// The longest time that the leader lets pass without an entry while a timer is set. A new leader resumes log time from
+/// the last entry, so the time since that entry can be lost. Regular tick entries limit this loss.
 const TICK_INTERVAL_NS_MAX: u64 = 60_000_000_000;
 
 impl Host {
@@ -26,7 +26,8 @@ impl Host {
     /// Sessions in `heard` are left out, because a keep-alive that has reached the leader counts even before it is
     /// logged.
     ///
-    /// If a reported session does not expire, it is reported again after a quarter of its timeout.
+    /// If a reported session stays open and its client stays silent, it is reported again after a quarter of its
+    /// timeout.
     pub fn due_for_expiry(
         &mut self,
         now: LogTime,

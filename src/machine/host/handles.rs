@@ -1,4 +1,4 @@
-//! Tracks the handles by which a state machine keeps log entries. `keeping.rs` calls this code.
+//! Tracks the handles by which a state machine keeps log entries.
 //!
 //! A machine can leave some of its state in the log entries that produced it. Such a *kept entry* consists of one or
 //! more numbered parts. The machine owns a handle for each part that it needs, and releases the part by dropping the
@@ -7,8 +7,8 @@
 //! The *live set* lists the kept parts. After a restore from a checkpoint, each entry in the set is *reinstated*: it is
 //! passed to the machine again, which creates new handles.
 //!
-//! Invariant: between two entries, the live set contains exactly the parts for which the machine has a handle. While
-//! entries are being reinstated, this holds only for those before `KeptState::next`.
+//! Invariant: whenever no entry is being applied, the live set contains exactly the parts for which the machine has a
+//! handle. After a restore, this holds only for the entries that have been reinstated so far.
 
 use crate::guard::Guard;
 use crate::host::any_machine::AnyMachine;
@@ -35,9 +35,9 @@ pub(crate) struct KeptState {
     pub(super) next: Option<LiveEntry>,
     /// The live parts of the entry that is being reinstated.
     pub(super) parts: Vec<u16>,
-    /// The total size of the entries that the machine has released.
+    /// The total size of the entries whose parts have all been released.
     pub(super) released_bytes: u64,
-    /// The read-only call, such as a query, in which the machine has wrongly dropped a handle.
+    /// The name of the first read-only call, such as a query, in which the machine wrongly dropped a handle.
     misuse: Cell<Option<&'static str>>,
     /// The values of a discarded machine that have yet to be dropped.
     pub(super) leftovers: Vec<Leftover>,
@@ -53,8 +53,8 @@ impl KeptState {
         kept_state
     }
 
-    /// Checks that the machine has dropped no handle in the read-only call that `context` names. Returns an error
-    /// message if it has done so in this call or in an earlier one.
+    /// Checks that the machine has dropped no handle in a read-only call. `context` is the name of the call that has
+    /// just run. Once this check has failed, it keeps failing with the same message.
     pub(super) fn check_unchanged(&self, context: &'static str) -> Result<(), String> {
         if self.misuse.get().is_none() && !self.changes.dropped.borrow().is_empty() {
             self.misuse.set(Some(context));
@@ -70,8 +70,8 @@ impl KeptState {
         })
     }
 
-    /// Drops the machine without releasing its entries. The contents of its large collections are moved to `leftovers`,
-    /// to be dropped later.
+    /// Drops the machine without removing its entries from the live set. The contents of its large collections are
+    /// moved to `leftovers`, to be dropped later.
     pub(crate) fn tear_down(&mut self, guard: Guard, mut machine: Option<Box<dyn AnyMachine>>) {
         self.changes.drop_mode.set(DropMode::Deferred);
         let _ = guard(&mut || drop(machine.take()));
@@ -80,7 +80,8 @@ impl KeptState {
     }
 
     /// Updates the live set with the handles that the machine created and dropped during one entry, and records these
-    /// changes in `effects`.
+    /// changes in `effects`. `version` is the machine's current version, which the live set stores with a newly kept
+    /// entry.
     pub(super) fn apply_changes(
         &mut self,
         version: u32,
@@ -134,12 +135,14 @@ impl KeptState {
         Ok(())
     }
 
+    /// Selects the first live entry after `index` as the next one to reinstate.
     pub(super) fn advance_past(&mut self, index: Index) {
         self.next = self.live.from(index.next()).next();
     }
 }
 
-/// Stops dropped handles from releasing their entries. The host drops this state before it drops its machine.
+/// Stops dropped handles from releasing their parts. The host drops its `KeptState` before its machine, so the
+/// machine's handles then release nothing.
 impl Drop for KeptState {
     fn drop(&mut self) {
         self.changes.drop_mode.set(DropMode::Ignored);
@@ -173,7 +176,8 @@ impl Remains {
 }
 
 impl SideEffects {
-    /// Records the ids of the kept parts, a zero as a separator, and the ids of the released parts.
+    /// Records the ids of the kept parts, a zero as a separator, and the ids of the released parts. They become part of
+    /// the hash that replicas compare to detect divergence.
     fn note_kept_and_released(&mut self, kept: &[PartId], released: &[PartId]) {
         self.is_used = true;
         let all = kept.iter().chain(&[PartId(0)]).chain(released);

@@ -8,16 +8,19 @@
 //! * The *effect chain*, a running hash of all results, which replicas compare to detect divergence.
 //! * The settings, including the *rules* (the cluster version, which determines Margay's own behaviour).
 //!
-//! ```text
-//!   payload ── check_command ──> (appended, committed) ── apply ──> Answers
-//!   query   ── answer ──> bytes                             │
-//!                                    freeze ──> FrozenHost ─┴─ encode ──> checkpoint ──> restore
-//! ```
+//! The main methods are:
+//!
+//! * `check_command` validates a command before it is appended, and `apply` applies it once it is committed.
+//! * `answer` answers a query.
+//! * `freeze` copies the state for a checkpoint (a snapshot), and `restore` creates a host from a checkpoint.
+//!
+//! An operator can get past an entry that cannot be applied by appending a *skip entry* that names it. The earlier
+//! entry is then passed to `apply_skipped` instead of `apply`.
 //!
 //! Invariants:
 //! * Entries are applied one by one, in index order, and log time never goes back.
 //! * Two hosts of a group that applied the same entries have the same replicated state, provided that the machine is
-//!   deterministic. This holds even if one of them was restored from a checkpoint (a snapshot) in between.
+//!   deterministic. This holds even if one of them was restored from a checkpoint in between.
 //! * If the machine panics while an entry is applied, the machine is dropped. The host reports the panic and applies
 //!   nothing more.
 
@@ -79,23 +82,28 @@ pub struct Host {
     pub(crate) timers: Option<Box<Timers>>,
     /// The call into the machine that has paused in the middle of an entry. `None` between entries.
     pub(crate) pause: Option<Box<PausedCallback>>,
-    /// The calls into the machine that have failed or are skipped. `None` until there is such a call.
+    /// The individual calls into the machine that have failed or that a skip entry names. `None` until there is such a
+    /// call.
     pub(crate) skips: Option<Box<Skips>>,
     /// The base that [`Context::serial`](crate::Context::serial) adds to an index to get a serial number. It grows when
     /// indexes may have gone back, for example after a restore from a backup.
     pub(crate) serial_base: u64,
-    /// The index of the last entry that changed the rules or the machine's version, since this host was created.
+    /// The index of the last entry that changed the rules or the machine's version. Zero if this host has applied no
+    /// such entry.
     pub(crate) raised_at: Index,
-    /// A group that was restored from a backup serves no clients while `serial_base` is below this value.
+    /// The lowest `serial_base` at which the group serves clients. It keeps a group that was restored from a backup
+    /// closed until its serial numbers have moved to a new range.
     pub(crate) opening_serial_base: u64,
     pub(crate) sessions: SessionTable,
     pub(crate) expiry: ExpiryQueue,
-    /// The indexes of the skipped entries whose skip entry has not been applied yet.
+    /// The indexes of the entries that were passed to `apply_skipped`. An index is removed when the skip entry that
+    /// names it is applied.
     pub(crate) skipped: shared::Map<u64, ()>,
     /// The name under which the machine is registered.
     pub(crate) name: Arc<str>,
     pub(crate) options: Arc<[u8]>,
-    /// How this binary's types compare with those that the group has stored.
+    /// The result of comparing the machine's data types in this binary with the description of them that the group has
+    /// stored.
     pub(crate) type_state: TypeState,
 }
 
@@ -109,6 +117,7 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// Returns the index, time and session with which a command in this entry is passed to the machine.
     pub(crate) fn place(self, session: Option<SessionId>) -> Place {
         Place {
             index: self.index,
@@ -117,6 +126,7 @@ impl Entry {
         }
     }
 
+    /// Returns the data that distinguishes this entry from others with the same index. The effect chain hashes it.
     fn origin(self, input: &Input<'_>) -> Origin {
         let digest = if let Input::Command(command) = input {
             xxh3_64(command.bytes)
@@ -183,8 +193,8 @@ impl Host {
         Ok(host)
     }
 
-    /// Creates a stopped host for a group that this binary cannot run. It reports the group's applied index and
-    /// `reason`, and applies nothing.
+    /// Creates a stopped host for a group that this binary cannot run. The host applies nothing, and only reports
+    /// `applied` and `reason`.
     #[must_use]
     pub fn refused(machine: &str, applied: Index, reason: &HostError) -> Self {
         static ABSENT: MachineType = MachineType::absent();
@@ -313,6 +323,8 @@ impl Host {
         self.resume_to_end(entry, input, answers)
     }
 
+    /// Checks that the entry may be applied next, and returns its description. Stops the host if the entry's time or
+    /// term is lower than that of the previous entry.
     #[inline(always)]
     pub(super) fn begin_entry(
         &mut self,
@@ -344,6 +356,9 @@ impl Host {
         })
     }
 
+    /// Applies an entry: fires the due timers, applies `input`, and advances the effect chain and the applied index.
+    ///
+    /// Returns early if the machine pauses. Calling this again with the same entry resumes the work.
     pub(super) fn apply_entry(
         &mut self,
         entry: Entry,
@@ -391,7 +406,7 @@ impl Host {
         Ok(())
     }
 
-    /// Applies an entry that is not a command.
+    /// Applies an entry that is not a command. Returns `Code::Output` for plain success, even if there is no output.
     #[cold]
     #[inline(never)]
     fn apply_other(
@@ -428,7 +443,7 @@ impl Host {
         })
     }
 
-    /// Applies a skip entry. If the host has already applied the entry at `skipped` instead of skipping it, the host
+    /// Applies a skip entry that names the entry at `skipped`. If the host has already applied that entry normally, it
     /// stops with `SkipCameLate`.
     fn apply_skip(&mut self, entry: Entry, skipped: Index) -> Result<Code, Stopped> {
         if skipped >= entry.index || self.skipped.remove(&skipped.number()) {

@@ -8,9 +8,9 @@ use margay_types::Rules;
 
 /// The reason why a `Host` cannot be created, or restored from a checkpoint.
 ///
-/// Other programs match on this enum without a `_` arm, so it must get neither a new variant nor `non_exhaustive`.
-/// Report a new cause with the variant that has the same remedy, or with a separate `non_exhaustive` error of the new
-/// function in which it can occur.
+/// Other programs match on this enum without a `_` arm, so do not add a variant or `non_exhaustive`. To report a new
+/// cause, reuse the variant that calls for the same remedy. A new function may instead have its own `non_exhaustive`
+/// error type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
     /// This binary has no state machine of that name.
@@ -24,8 +24,8 @@ pub enum HostError {
     Limits,
     /// The group needs a version of the state machine that this binary lacks. Run a binary that has the version.
     ///
-    /// Either the group uses that version now, or the machine retains a log entry from that version as part of its
-    /// state, and this binary cannot restore the entry.
+    /// The group may be using that version now. Or its state may include a log entry that was applied by that version,
+    /// and that this binary cannot restore.
     #[error("{}", lacking_version(*checkpoint, *binary))]
     Version {
         /// The version of the state machine that the group needs.
@@ -33,7 +33,7 @@ pub enum HostError {
         /// The newest version of the state machine that this binary has.
         binary: u32,
     },
-    /// The group uses newer rules (a newer cluster version) than this binary knows. Run a binary that knows them.
+    /// The group uses a newer cluster version (`Rules`) than this binary supports. Run a binary that supports it.
     #[error(
         "the group goes by rules {0}, and this version knows those up to {newest}",
         newest = Rules::NEWEST
@@ -42,8 +42,8 @@ pub enum HostError {
     /// The checkpoint is damaged, or of a newer format.
     #[error("the checkpoint is damaged, or of a newer format")]
     Checkpoint,
-    /// The state machine panicked while it was being created or restored. This variant is also used, without any panic,
-    /// if the machine's types would misread the stored data. Run another binary.
+    /// The state machine panicked while it was being created or restored, or its data types are incompatible with the
+    /// stored data. The second case involves no panic. Run another binary.
     #[error("{}{message}", panic_prefix(message))]
     Panicked {
         /// The message of the panic, or a description of how the types differ.
@@ -57,6 +57,7 @@ const TYPE_MISMATCH_PREFIX: &str = "the types of the machine ";
 /// The maximum number of incompatible differences between types that a message lists.
 const DIFFERENCES_LISTED_MAX: usize = 4;
 
+/// Returns the text that precedes `message` when a `HostError::Panicked` is displayed.
 fn panic_prefix(message: &str) -> &'static str {
     match message.starts_with(TYPE_MISMATCH_PREFIX) {
         true => "",
@@ -65,6 +66,7 @@ fn panic_prefix(message: &str) -> &'static str {
 }
 
 impl HostError {
+    /// Creates the error for data types that are incompatible with the stored data. `breaks` describes the differences.
     pub(crate) fn of_type_mismatch(machine: &str, breaks: &[String]) -> Self {
         let named = breaks[..breaks.len().min(DIFFERENCES_LISTED_MAX)].join("; ");
         let message =
@@ -73,8 +75,8 @@ impl HostError {
     }
 }
 
-/// Returns the text of [`HostError::Version`]. The two versions are equal if the machine was changed without raising
-/// its version.
+/// Returns the text of [`HostError::Version`]. `checkpoint` is the version that the group needs, and `binary` is the
+/// newest version in this binary. They are equal if the machine's code was changed without raising its version.
 fn lacking_version(checkpoint: u32, binary: u32) -> String {
     match checkpoint.cmp(&binary) {
         Ordering::Less => alloc::format!(

@@ -1,5 +1,5 @@
-//! Checks the invariants that hold between any two entries for a `Host` (the runner of a state machine) and its
-//! sessions. The check visits every session, so it is meant for tests and simulators.
+//! Checks the invariants of a `Host` (the runner of a state machine) and its sessions. They hold whenever no entry is
+//! partly applied. The check visits every session, so it is meant for tests and simulators.
 
 use crate::entries::limits::ENDED_SESSIONS_MAX;
 use crate::host::host::Host;
@@ -41,6 +41,7 @@ impl Host {
         );
     }
 
+    /// Checks that `session` refers to no index or time later than the last applied entry.
     fn check_session(&self, session: &Session) {
         assert!(
             session.id.number() <= self.applied_index.number(),
@@ -66,6 +67,7 @@ impl Host {
 }
 
 impl SessionTable {
+    /// Checks each session, the order of the sessions, the lookup by client, the byte totals and the ended sessions.
     fn check(&self) {
         assert!(
             self.ids().is_sorted_by(|a, b| a < b),
@@ -107,6 +109,7 @@ impl SessionTable {
 }
 
 impl Session {
+    /// Checks that the session's counters and cached outputs are consistent.
     fn check(&self) {
         assert!(
             self.acknowledged_below().number() > 0,

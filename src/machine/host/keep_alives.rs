@@ -1,13 +1,12 @@
 //! Collects the keep-alives that a leader has received from idle sessions and has not logged yet.
 //!
-//! A keep-alive does not get its own log entry. The leader batches keep-alives into one *refresh entry*, which is due a
-//! quarter of a session timeout after a keep-alive arrives. With several sessions, the earliest such deadline counts. A
-//! session is left out of the entry if one of its commands has been applied in the meantime and carried the same
-//! information.
+//! A keep-alive does not get its own log entry. The leader batches keep-alives into one *refresh entry*. Each
+//! keep-alive is due a quarter of its session's timeout after it arrives, and the entry is due with the earliest of
+//! them. A keep-alive is left out if a command of its session has made it redundant in the meantime.
 //!
-//! A new leader does not know the keep-alives that its predecessor had not logged. So the first entry of a term
-//! postpones the expiry of all sessions, but only by a limited time. If a session relies on that extension, its
-//! keep-alive is due immediately.
+//! A new leader does not know the keep-alives that its predecessor had not logged. So the first entry of a term gives
+//! all sessions a limited *extension* of their timeouts. A session's first keep-alive after an extension is due
+//! immediately, unless other activity of that session has been logged since.
 //!
 //! All times are in log time, which is the group's replicated clock.
 
@@ -18,8 +17,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use margay_types::{LogTime, SessionId};
 
-/// A keep-alive is due to be logged after its session's timeout divided by this number. The limits on stored events are
-/// divided by the same number, to decide when an acknowledgement of events must be logged immediately.
+/// The divisor behind two thresholds. A keep-alive is due to be logged after a quarter of its session's timeout. An
+/// acknowledgement of events is due immediately at a quarter of a limit on stored events.
 const REFRESH_DIVISOR: u64 = 4;
 
 /// The latest keep-alive of a session, and the time of its arrival.
@@ -55,8 +54,8 @@ impl KeepAlives {
         self.record(host, refresh, now, session.timeout_ns);
     }
 
-    /// Counts another kind of request, which leaves no entry in the log, as a keep-alive of `session`. Returns whether
-    /// this added the session to the next refresh entry.
+    /// Treats a request that leaves no entry in the log as a keep-alive of `session`. Returns whether this newly added
+    /// the session to the next refresh entry.
     pub fn on_heard(&mut self, host: &Host, session: SessionId, now: LogTime) -> bool {
         if let Some(last) = self.waiting.get_mut(&session) {
             last.at = now;
@@ -73,9 +72,10 @@ impl KeepAlives {
     /// Records that the client of `session` has received all events up to the number `received`. Returns whether the
     /// acknowledgement is urgent, which makes the refresh entry due immediately.
     ///
-    /// Replicas store events until their receipt is logged. So the acknowledgement is urgent in two cases:
+    /// Replicas must store events until their receipt is logged, and that storage is limited. An acknowledgement of
+    /// further events is urgent in either of these cases:
     ///
-    /// * It covers at least a quarter of the events that a session may store.
+    /// * It newly acknowledges at least a quarter of the number of events that a session may store.
     /// * The stored events of the session, or of the group, have reached a quarter of their size limit.
     pub fn on_received(
         &mut self,
@@ -112,6 +112,7 @@ impl KeepAlives {
         is_urgent
     }
 
+    /// Merges `refresh` with the session's unlogged keep-alive, if any, and updates when the refresh entry is due.
     fn record(&mut self, host: &Host, refresh: Refresh, now: LogTime, timeout_ns: u64) {
         let before = self
             .waiting
@@ -158,8 +159,8 @@ impl KeepAlives {
         self.due_at
     }
 
-    /// Clears `refreshes` and, if a refresh entry is due, moves at most `count_max` keep-alives into it. Their
-    /// concatenated bytes are the payload of the entry. Keep-alives that do not fit remain due.
+    /// Clears `refreshes`. If a refresh entry is due, then moves at most `count_max` keep-alives into `refreshes`,
+    /// whose bytes are the payload of that entry. Keep-alives that do not fit remain due. Redundant ones are dropped.
     pub fn take_due(
         &mut self,
         host: &Host,

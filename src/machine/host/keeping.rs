@@ -1,16 +1,15 @@
 //! Applies commands whose entries the state machine may keep, and gives a restored machine its kept entries back.
 //!
-//! A machine with a large state can leave it in the log entries that produced it, so that checkpoints (snapshots) need
-//! not write it again. The machine owns a handle for each such *kept entry*, and releases the entry by dropping the
-//! handle. The *live set* lists the kept entries, and a checkpoint contains only this list. After a restore, each
-//! listed entry is *reinstated*: it is read from the log and passed to the machine again.
+//! A machine can leave large values in the log entries that produced them, so that checkpoints (snapshots) need not
+//! write them again. Such a *kept entry* has one or more numbered parts. The machine owns a handle for each part that
+//! it needs, and releases the part by dropping the handle.
 //!
-//! ```text
-//!   apply_keeping ──> the machine creates and drops handles ──> the live set is updated at the end of the entry
-//!   restore ──> reinstate each live entry, in log order ──> the host can apply entries again
-//! ```
+//! The *live set* lists the kept entries. It is updated at the end of each applied entry. Its changes are also added to
+//! the effect chain, the running hash that replicas compare.
 //!
-//! The changes of the live set are also added to the effect chain, the running hash that replicas compare.
+//! A checkpoint contains the live set, but not the entries themselves. After a restore, each listed entry is
+//! *reinstated*, in log order: it is read from the log and passed to the machine again. Only then can the host apply
+//! further entries.
 
 use crate::entries::input::Input;
 use crate::host::handles::Remains;
@@ -103,7 +102,8 @@ impl Host {
         )
     }
 
-    /// Updates the live set at the end of an entry. Stops the host if the machine has misused its handles.
+    /// Updates the live set at the end of an entry. If the machine has misused its handles, stops the host with
+    /// `StopReason::Unkept`, which means that the state cannot be saved.
     #[cold]
     #[inline(never)]
     pub(crate) fn apply_kept_changes(
@@ -142,7 +142,7 @@ impl Host {
         })
     }
 
-    /// Returns the next kept entry that a restored state machine still has to get back. While there is such an entry,
+    /// Returns the next kept entry that must be passed to `reinstate` after a restore. While there is such an entry,
     /// the caller must not apply entries, and the host refuses queries and checkpoints.
     #[inline]
     #[must_use]
@@ -210,8 +210,10 @@ impl Host {
         }
     }
 
-    /// Stops the host and discards its state machine, if the machine can keep entries. Returns the values that would
-    /// take long to drop at once, if there are any. Does nothing for other machines.
+    /// Stops the host and discards its state machine. Returns the machine's large collections, if any, so that the
+    /// caller can drop them in small steps.
+    ///
+    /// Does nothing and returns `None` if the machine cannot keep log entries.
     pub fn dismantle(&mut self) -> Option<Remains> {
         self.kept_state.as_ref()?;
         if self.stopped.is_none() {

@@ -1,15 +1,18 @@
 //! Implements idempotency keys as sessions, since cluster version [`Rules::TRUST`].
 //!
-//! A request with an idempotency key must be applied only once, even if different clients send it. Each sender derives
-//! the same session from the request: the client id is a hash of the key, and the attempt number is a fingerprint of
-//! the request (see [`Open::keyed_attempt`]). The sender opens that session, and sends the request as command 1. No
-//! sender acknowledges the output or closes the session, so every retry gets the cached output until the session
-//! expires.
+//! A request with an idempotency key must be applied only once, even if different clients send it. A session is
+//! identified by the client id and the attempt number with which it is opened, so each sender derives both from the
+//! request. The client id is a hash of the key, and the attempt number is a fingerprint of the request (see
+//! [`Open::keyed_attempt`]).
+//!
+//! The sender opens that session, and sends the request as command 1. It neither acknowledges the output nor closes the
+//! session. So every retry gets the cached output until the session expires.
 //!
 //! | the key's session | result of opening it |
 //! | --- | --- |
 //! | is open, with the same fingerprint | returns that session, and restarts its timeout |
 //! | is open, with another fingerprint | is refused with `AttemptPassed` |
+//! | is open, but an operator has revoked it | is refused with `SessionExpired` |
 //! | has ended, or never existed | creates a new session, if the group has spare capacity |
 
 use crate::entries::payload::Open;
@@ -18,10 +21,9 @@ use crate::results::code::Code;
 use crate::sessions::session_table::OpenResult;
 use margay_types::{ClientId, Rules, SessionId};
 
-/// The group's limits on sessions and on cached outputs are divided by this number for requests with an idempotency
-/// key. Their sessions can stay open for minutes, and would otherwise crowd out ordinary sessions, which may hold
-/// locks.
-/// Test: `keys_leave_half_of_the_sessions_and_of_the_cache_to_others`.
+/// Requests with an idempotency key are admitted only up to half of the group's limits on sessions and on cached
+/// outputs. Their sessions can stay open for minutes, and would otherwise crowd out ordinary sessions, which may hold
+/// locks. Test: `keys_leave_half_of_the_sessions_and_of_the_cache_to_others`.
 const KEYED_LIMIT_DIVISOR: u32 = 2;
 
 impl Host {
@@ -40,8 +42,8 @@ impl Host {
         self.limits.group_cache_bytes_max / u64::from(KEYED_LIMIT_DIVISOR)
     }
 
-    /// Returns whether the idempotency key with this client id has a session, or the group has the capacity to open one
-    /// for it.
+    /// Returns whether the group can accept the idempotency key whose hash is `client`. It can if the key already has a
+    /// session, or if there is capacity for another session and its output.
     #[must_use]
     pub fn has_place_for_key(&self, client: ClientId) -> bool {
         let largest = u64::from(self.limits.output_bytes_max);

@@ -7,16 +7,21 @@
 //! | modules | purpose |
 //! | --- | --- |
 //! | `registry`, `any_machine` | look up state machines by name, and erase their types |
-//! | `command_apply`, `session_apply`, `raising` | apply commands, session entries, and changes of settings |
-//! | `callbacks`, `skips` | call the machine, and omit the calls that an operator has skipped |
+//! | `command_apply`, `session_apply` | apply commands and session entries |
+//! | `raising` | upgrade a group, or change its other settings |
+//! | `callbacks`, `skips` | call the machine, and omit the calls that an operator has chosen to skip |
 //! | `pause`, `resuming` | let the machine split a long call into several short ones |
 //! | `reading` | answer queries, check commands before they are appended, and describe sessions |
-//! | `checkpoint`, `supplement`, `thawed` | write and read checkpoints |
+//! | `checkpoint`, `supplement` | define the format of checkpoints, and write them |
+//! | `thawed` | decode a checkpoint, and restore a host from it |
 //! | `keeping`, `handles` | track the log entries that a machine keeps as part of its state |
-//! | `keep_alives`, `expiry` | show a leader when to log keep-alives, expire sessions and fire timers |
-//! | `revoking`, `owning` | end a session for an operator, and record the identity that owns a session |
+//! | `keep_alives` | decide when a leader logs the keep-alives of clients |
+//! | `expiry` | decide when a leader must log an entry to expire sessions or to fire timers |
+//! | `revoking` | end a session at an operator's request |
+//! | `owning` | record the authenticated identity that owns a session |
 //! | `keyed_sessions` | implement idempotency keys as sessions |
-//! | `types`, `type_state`, `type_reports` | compare the machine's types with the stored data, and report gauges |
+//! | `types`, `type_state` | check that the machine's Rust types can decode the stored data |
+//! | `type_reports` | report the results of those checks, and the machine's metrics |
 //! | `outline`, `restoring` | read checkpoints for backups, and start a group from a backup |
 //! | `chains` | expose the running hash of results that replicas compare |
 //! | `prefetching` | load a host into the CPU cache before a command needs it |

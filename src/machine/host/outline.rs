@@ -1,5 +1,8 @@
-//! Reads and copies the beginning of a checkpoint (a snapshot of a group's state). Backups need to do this without the
-//! code of the state machine, and without holding the state in memory.
+//! Reads and copies the beginning of a checkpoint (a snapshot of a Raft group's state). Backups need to do this without
+//! the code of the state machine, and without holding the state in memory.
+//!
+//! A state machine can *keep* log entries as part of its state. A checkpoint only lists those entries, in its *live
+//! set*.
 
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::encoding::trial;
@@ -13,7 +16,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use margay_types::{Index, LogTime, Rules, Term};
 
-/// The encoded size of the index, term and log time in a checkpoint.
+/// The encoded size of a checkpoint's *position*: the index, term and log time of its last applied entry.
 const POSITION_BYTES: usize = 8 + 4 + 8;
 
 /// A summary of a checkpoint, read from the part that precedes the state machine's own state.
@@ -24,9 +27,8 @@ pub struct Outline {
     pub machine: String,
     /// The version of the state machine that the group uses.
     pub version: u32,
-    /// The oldest version of the state machine that a binary must support to restore the checkpoint. A machine can
-    /// retain log entries as part of its state. If an older version applied such an entry, this value is below
-    /// `version`.
+    /// The oldest version of the state machine that a binary must support to restore the checkpoint. It normally equals
+    /// `version`. It is lower if the machine still keeps a log entry that an older version applied.
     pub version_oldest: u32,
     /// The state machine's encoded options.
     pub options: Vec<u8>,
@@ -36,7 +38,8 @@ pub struct Outline {
     pub index: Index,
     /// The term of the last applied entry.
     pub term: Term,
-    /// The group's era, which selects the range of its serial numbers, such as versions and fencing tokens.
+    /// The group's era. Each era has its own range of the serial numbers that the machine issues, for example as
+    /// fencing tokens.
     pub era: u32,
     /// The number of open sessions.
     pub sessions: usize,
@@ -46,7 +49,7 @@ impl Outline {
     /// Reads the summary from the beginning of a checkpoint.
     ///
     /// # Errors
-    /// Fails if the checkpoint is damaged, or has a newer format.
+    /// Fails if that part of the checkpoint is damaged, or if its format is too new.
     pub fn read(bytes: &mut Stream) -> Result<Self, DecodeError> {
         let format = read_format(bytes)?;
         let machine = String::from_utf8(bytes.bytes()?.to_vec()).map_err(|_| DecodeError)?;
@@ -74,11 +77,11 @@ impl Outline {
         })
     }
 
-    /// Reads only the log time (the group's replicated clock) of a checkpoint. Only the machine's name and the settings
-    /// precede it.
+    /// Reads only the log time (the group's replicated clock) of a checkpoint. This stops earlier than `read`, right
+    /// after the machine's name, the settings and the position of the last applied entry.
     ///
     /// # Errors
-    /// Fails if the checkpoint is damaged, or has a newer format.
+    /// Fails if that part of the checkpoint is damaged, or if its format is too new.
     pub fn read_log_time(bytes: &mut Stream) -> Result<LogTime, DecodeError> {
         let format = read_format(bytes)?;
         bytes.bytes()?;
@@ -89,11 +92,11 @@ impl Outline {
     /// Copies a checkpoint to `sink`, up to and including the list of log entries that the state machine keeps. The
     /// rest stays in `bytes`.
     ///
-    /// The checksum of each listed entry is replaced by the result of `checksum_of`. A record's checksum covers the id
-    /// of its group, so it changes when the entry moves to another group.
+    /// The checksum of each listed entry is replaced by the result of `checksum_of`. An entry's checksum covers the id
+    /// of its group, so it changes when the entry is restored into another group.
     ///
     /// # Errors
-    /// Fails if the checkpoint is damaged or has a newer format, or if `checksum_of` returns `None`.
+    /// Fails if that part of the checkpoint is damaged, if its format is too new, or if `checksum_of` returns `None`.
     pub fn copy_head(
         bytes: &mut Stream,
         sink: &mut dyn Sink,

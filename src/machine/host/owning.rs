@@ -3,9 +3,10 @@
 //! A session belongs to the first principal that opens it or attaches a connection to it. The leader logs the owner, so
 //! that every later leader refuses other principals too.
 //!
-//! The owner is logged as an expire entry, whose payload is normally a list of session ids. Here the list is
-//! `0, 0, client id (two numbers), principal`, and no session has the id 0. Before cluster version [`Rules::ACCESS`],
-//! such an entry is applied as an ordinary expire entry.
+//! There is no separate kind of log entry for this. The owner is logged in an *expire entry*, whose payload normally
+//! lists the ids of sessions to expire. No session has the id 0, so 16 zero bytes mark the payload as an `Ownership`
+//! instead. Before cluster version [`Rules::ACCESS`], the mark is not recognized, and the entry is applied as an
+//! ordinary expire entry.
 
 use crate::entries::payload::SessionNumber;
 use crate::host::host::Host;
@@ -15,8 +16,8 @@ use margay_types::{ClientId, OperationId, PrincipalId, Rules, SessionId};
 use zerocopy::little_endian::U64;
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The payload of the special expire entry that makes a principal (an authenticated identity) the owner of a client's
-/// session.
+/// The payload of a log entry that makes a principal (an authenticated identity) the owner of a client's session. It is
+/// logged as an expire entry, and begins with 16 zero bytes to distinguish it from a list of session ids.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 pub struct Ownership {
@@ -51,8 +52,9 @@ impl Host {
         self.sessions.owners.count(owner)
     }
 
-    /// Returns whether a principal that has only the role `read` may send this command. `SKIP` is always allowed,
-    /// because a client needs it to use up the sequence number of a refused command.
+    /// Returns whether a principal that has only the role `read` may send this command. That holds for the commands
+    /// that the machine lists as such, and for `SKIP`. A client sends the no-op `SKIP` to use up the sequence number of
+    /// a refused command.
     #[must_use]
     pub fn is_for_readers(&self, operation: OperationId) -> bool {
         operation == SKIP
@@ -62,7 +64,8 @@ impl Host {
                 .contains(&operation.number())
     }
 
-    /// If the list of an expire entry encodes an [`Ownership`], applies it and returns `true`. Otherwise does nothing.
+    /// Applies the payload `list` of an expire entry if it encodes an [`Ownership`], and returns whether it does. If
+    /// the session is open, the entry's output is its resulting owner, which may be an earlier one.
     pub(super) fn try_apply_ownership(
         &mut self,
         list: &[SessionNumber],

@@ -1,7 +1,7 @@
 //! Describes a callback (a call into the state machine) that has paused.
 //!
-//! A machine can pause long work with `Context::pause`, so that other groups on the thread can run. The same callback
-//! is then called again at the same entry, which `resuming.rs` implements.
+//! A machine can pause long work with `Context::pause`, so that other Raft groups on the thread can run. The callback
+//! then returns, and is called again later for the same log entry (see `resuming.rs`).
 
 use crate::entries::payload::Callback;
 use crate::interface::context::SessionChange;
@@ -25,13 +25,16 @@ pub(crate) enum CallbackCause {
 pub(crate) struct PausedCallback {
     pub(super) callback: Callback,
     pub(super) cause: CallbackCause,
-    /// The results of the entry so far. They are stored here because the caller reuses its own buffer for other groups.
+    /// The results that the entry has produced so far. They cannot stay in the caller's buffer, which other groups use
+    /// during the pause.
     pub(super) answers: Answers,
 }
 
 impl PausedCallback {
-    /// Records that `callback` has paused. Removes the callback from the count in `effects` and discards its output,
-    /// because the next call would add both again.
+    /// Creates the record of a paused `callback`, and resets the pause flag in `effects`.
+    ///
+    /// The callback will be called again, and must count only once. So this also undoes its increment of
+    /// `callback_count`, and discards its output.
     #[cold]
     pub(super) fn begin(
         callback: Callback,

@@ -1,13 +1,14 @@
 //! Prefetches into the CPU cache the parts of a `Host` (the runner of a state machine) that its next command will need.
 //!
-//! ```text
-//!   step   0        1                                2               3
-//!          host ──> machine
-//!               ──> newest chunk of the sessions ──> last session ──> its oldest cached output
-//! ```
+//! The prefetch has four steps, because each step follows a pointer that an earlier step has fetched:
 //!
-//! Each step follows a pointer that the previous step has fetched. A caller with many hosts should therefore run one
-//! step for all of them before it runs the next step, so that their cache misses overlap.
+//! * Step 0 fetches fields of the host itself.
+//! * Step 1 fetches the machine, and the newest part of the session table.
+//! * Step 2 fetches the session that was last active.
+//! * Step 3 fetches the oldest cached output of that session.
+//!
+//! A caller with many hosts should run one step for all of them before it runs the next step, so that their cache
+//! misses overlap.
 
 use crate::host::host::Host;
 use crate::shared::{prefetch, prefetch_ends};

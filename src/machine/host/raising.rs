@@ -1,15 +1,17 @@
-//! Changes a group's settings: its *rules* (the cluster version), the version of its state machine, its limits, the
-//! maximum output sizes, and the machine's options. To *raise* the rules or the version means to upgrade them.
+//! Changes the *settings* of a Raft group:
 //!
-//! The settings affect the results of entries, so all replicas must change them at the same index. The change therefore
-//! goes through the log:
+//! * its *rules*, which is the name for the cluster version that the group uses;
+//! * the version and the options of its state machine;
+//! * its limits, and the maximum output size of each command;
+//! * the *shape*, which describes how the machine's types are encoded.
 //!
-//! ```text
-//!   leader: raised_settings ──> settings entry ──> every replica, at that index: apply_raise
-//! ```
+//! To *raise* means to upgrade the rules or the machine version. To *alter* means to change only the options.
 //!
-//! A version is raised only when the binaries of all replicas support it. If a binary nevertheless lacks the version,
-//! its replica stops at the settings entry and reports the reason. With a suitable binary, it continues from there.
+//! The settings affect the results of entries, so all replicas must change them at the same index. The leader therefore
+//! appends a *settings entry*, which each replica applies in `apply_raise`.
+//!
+//! A version should be raised only when the binaries of all replicas support it. A replica whose binary does not
+//! support it stops at the settings entry, and reports the reason. With a suitable binary, it continues from there.
 
 use crate::entries::serials::serial_base;
 use crate::entries::settings::{OutputLimit, Settings};
@@ -28,7 +30,8 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, OperationId, Rules};
 
 impl Host {
-    /// Creates the host of a group that has applied no entries, with the settings that the group was created with.
+    /// Creates the host (the runner of a state machine) for a group that has applied no entries. `settings` are those
+    /// with which the group was created.
     ///
     /// # Errors
     /// Returns a [`HostError`] if this binary cannot run the group.
@@ -75,6 +78,8 @@ impl Host {
         }
     }
 
+    /// Stores `settings` in the host, without checking them or converting the machine. A stored shape stays if the
+    /// settings have none and the machine version is unchanged.
     pub(crate) fn adopt_settings(&mut self, settings: &Settings<'_>) {
         if settings.shape().is_some() || settings.machine_version != self.version {
             self.type_state
@@ -136,7 +141,8 @@ impl Host {
     /// # Errors
     /// Returns the reason if the options cannot be changed to `options`.
     pub fn altered_settings(&self, options: &[u8]) -> Result<Vec<u8>, String> {
-        // Empty options would stand for the defaults, which can differ between binaries.
+        // Empty options mean "use the defaults". They must not be logged, because the defaults can differ between
+        // binaries.
         if options.is_empty() {
             return Err("the machine has no options".to_string());
         }
@@ -173,11 +179,12 @@ impl Host {
         settings.encode_with_shape(self.type_state.shape())
     }
 
-    /// Applies a settings entry. If the machine's version or options change, the machine is converted, starting from
-    /// its current state.
+    /// Applies a settings entry. If it changes the machine's version or options, the machine is converted, and keeps
+    /// its state.
     ///
-    /// A group that was restored from a backup begins to serve clients at such an entry (see `restoring.rs`). The
-    /// settings then name a higher range of serial numbers, and all sessions end.
+    /// A settings entry also opens a group that was restored from a backup to clients (see `restoring.rs`). Such an
+    /// entry raises `serial_base`, the start of the machine's serial numbers. It ends all sessions, which came from the
+    /// backup.
     pub(crate) fn apply_raise(
         &mut self,
         entry: Entry,
@@ -188,7 +195,8 @@ impl Host {
             return Err(self.stop_as_refused(entry, error.to_string()));
         }
         let is_raised = settings.machine_version != self.version;
-        // Before `Rules::TRUST`, options cannot be altered, and different bytes only make the defaults explicit.
+        // Before `Rules::TRUST`, options cannot be altered. Their bytes may still change, but only to spell out the
+        // default values.
         let is_altered = self.rules >= Rules::TRUST && settings.options != &self.options[..];
         if (is_raised || is_altered)
             && let Some(machine) = self.machine.take()
@@ -242,11 +250,15 @@ impl Host {
         in_force.unwrap_or_else(declared)
     }
 
-    /// Returns whether the command belongs to a later version of the machine than the group uses. Other replicas may
+    /// Returns whether the command was added in a later version of the machine than the group uses. Other replicas may
     /// not know such a command.
     ///
-    /// There are two signs of that: the command is missing from the list in the group's settings, or it declares a
-    /// later version in `SINCE`. The list alone is not enough. A group at `Rules::FIRST` has none, and a list that this
+    /// If this binary has a later version, a command counts as added later in two cases:
+    ///
+    /// * Its constant `SINCE` names a version above that of the group.
+    /// * The group's settings list the output sizes of commands, and this command is missing.
+    ///
+    /// The second test alone would miss commands. A group at `Rules::FIRST` has no such list, and a list that this
     /// binary wrote may include its newest commands.
     pub(crate) fn is_from_later_version(&self, operation: OperationId) -> bool {
         let is_listed = |outputs: &[OutputLimit]| {

@@ -1,10 +1,12 @@
-//! Provides read-only access to a `Host`, which runs a group's state machine: queries, the validation of a command
+//! Provides read-only access to a `Host`, which runs a Raft group's state machine: queries, the validation of a command
 //! before it is appended, the state of sessions, and the results of commands.
 //!
-//! A session numbers its commands. The host caches the output of each command until the client acknowledges it, so that
-//! a retry gets the same result. It likewise stores each event (a notification from the machine to a session) until the
-//! client's acknowledgement is logged. *Log time* is the group's replicated clock, and the *rules* are its cluster
-//! version.
+//! A client numbers the commands of its session. The host caches the output of each command until the client
+//! acknowledges it, so that a retry gets the same result. The host also stores each session's *events* (notifications
+//! from the machine), within limits, until the client's acknowledgement is logged.
+//!
+//! *Log time* is the group's replicated clock. The *rules* are the cluster version that the group uses. Calls into the
+//! machine go through `guard`, which can catch panics.
 
 use crate::encoding::digest::Digest;
 use crate::entries::command_header::{CommandHeader, CommandView, HeaderError, Level};
@@ -40,13 +42,12 @@ pub struct CheckedCommand {
     pub operation: OperationId,
     /// The consistency level, which determines when the command is answered.
     pub level: Level,
-    /// The most bytes that the command's output can occupy in the output caches of its session and group, including
-    /// overhead.
+    /// An upper bound on the bytes that caching the command's output will take, including overhead.
     pub cached_bytes_max: u64,
 }
 
-/// The reason why a command must not be appended to the log. A refused request is not applied. After an upgrade of the
-/// group, the same command may be accepted.
+/// The reason why a command must not be appended to the log. The same command may be accepted after an upgrade of the
+/// group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The command's header is invalid, which is a bug in the client library.
@@ -86,7 +87,7 @@ pub enum QueryError {
 pub struct SessionView {
     /// The client that opened the session.
     pub client: ClientId,
-    /// A client numbers its attempts to open a session. This is the number of the attempt that succeeded.
+    /// The number of the client's attempt that opened this session. A client numbers its attempts to open a session.
     pub attempt: u64,
     /// The highest sequence number that was applied.
     pub applied: SequenceNumber,
@@ -98,9 +99,8 @@ pub struct SessionView {
     pub events_received: u64,
     /// The number of events that were published to the session.
     pub event_counter: u64,
-    /// The log time from which the session's timeout counts. This is the time of the client's last logged activity, or
-    /// later if the session was extended, for example by a new term. The session does not expire until one timeout
-    /// after this time.
+    /// The log time at which the session's timeout last restarted. That is the time of the client's last logged
+    /// activity, or later if the timeout was extended, for example by a new term.
     pub refreshed: LogTime,
     /// How long the session stays open while its client is silent, in nanoseconds.
     pub timeout_ns: u64,
@@ -146,8 +146,8 @@ impl Host {
         self.check_with_growth(command).map(|(checked, _)| checked)
     }
 
-    /// Validates a command whose header is already decoded, and also returns the [memory that the command would
-    /// take](crate::Apply::growth_bytes).
+    /// Validates a command like `check_decoded`. Also returns the machine's estimate of the [memory that applying the
+    /// command would take](crate::Apply::growth_bytes).
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::check_command`].
@@ -203,7 +203,9 @@ impl Host {
     }
 
     /// Returns the payload of the state machine's [cleanup](crate::Machine::cleanup) command, which frees space.
-    /// Returns `None` if the machine offers no such command, or the group's current version cannot apply it.
+    ///
+    /// Returns `None` if the machine offers no such command, or if the group's current version cannot apply it. Also
+    /// returns `None` if the machine would keep the command's log entry as part of its state.
     #[must_use]
     pub fn cleanup(&self) -> Option<Vec<u8>> {
         let (machine, mut cleanup) = (self.machine.as_ref()?, None);
@@ -214,12 +216,16 @@ impl Host {
         (!self.keeps(operation) && self.check_command(&payload).is_ok()).then_some(payload)
     }
 
-    /// Returns whether clients may send commands of level `None`, which have no session.
+    /// Returns whether clients may send *loose* commands, which have no session (`Level::None`).
     #[must_use]
     pub fn takes_loose_commands(&self) -> bool {
         self.machine_type.takes_loose_commands && self.rules >= Rules::EVENTS
     }
 
+    /// Checks that the machine knows the command and can decode it. Returns the estimated memory, in bytes, that
+    /// applying it would take.
+    ///
+    /// `SKIP` is the no-op with which a client abandons a command. It needs a session, and has no arguments.
     fn check_operation(&self, command: &CommandView<'_>) -> Result<usize, Refusal> {
         let operation = command.operation;
         if operation == SKIP {
@@ -309,8 +315,8 @@ impl Host {
             .map(|slot| self.view(self.sessions.at(slot)))
     }
 
-    /// Returns an open session's choice of whether to end or to go on when its unacknowledged events are dropped. Since
-    /// [`Rules::READERS`], the host only stores this choice, and the caller must enforce it.
+    /// Returns an open session's overflow policy, which says whether the session ends if its unacknowledged events must
+    /// be dropped. Since [`Rules::READERS`], the host only stores the policy, and the caller must enforce it.
     #[must_use]
     pub fn overflow(&self, id: SessionId) -> Option<Overflow> {
         let slot = self.sessions.find(id)?;
@@ -323,8 +329,8 @@ impl Host {
         self.sessions.of_client(client)
     }
 
-    /// Returns whether the limit on sessions allows `client` to open one. It always does if the client has an open
-    /// session, because the new session replaces the old one.
+    /// Returns whether the limit on the number of sessions allows `client` to open a session. A client that already has
+    /// an open session is within the limit, because the new session replaces the old one.
     #[must_use]
     pub fn has_place_for(&self, client: ClientId) -> bool {
         self.sessions.has_capacity_for(client, &self.limits)
@@ -382,7 +388,8 @@ impl Host {
     /// Returns the stored events of a session whose numbers are above `number`, each with its number. If the first one
     /// is not `number + 1`, the events in between are no longer stored.
     ///
-    /// Before `Rules::READERS`, a session that must end because it has lost events gets none of the later events.
+    /// Before `Rules::READERS`, there is an exception for the policy `Overflow::EndSession`: if the session has missed
+    /// an event, no events are returned.
     #[inline]
     pub fn events_after(
         &self,
@@ -399,22 +406,23 @@ impl Host {
         session.map_or_else(PendingEventsIter::none, |it| it.events_after(number))
     }
 
-    /// Returns the events that must be received before an applied `Linearizable` command is answered, if there are any.
+    /// Returns the event deliveries that the answer to an applied `Linearizable` command must wait for, if there are
+    /// any.
     #[must_use]
     pub fn awaited(&self, session: SessionId, sequence: SequenceNumber) -> Option<&Arc<Awaited>> {
         let slot = self.sessions.find(session)?;
         self.sessions.at(slot).output(sequence)?.awaited()
     }
 
-    /// Returns how long the answer to a `Linearizable` command waits at most for its events to be received, in
-    /// nanoseconds of log time.
+    /// Returns the maximum time for which the answer to a `Linearizable` command waits for the delivery of its events,
+    /// in nanoseconds of log time.
     #[must_use]
     pub fn event_wait_ns_max(&self) -> u64 {
         u64::from(self.machine_type.event_wait_ms_max) * 1_000_000
     }
 
-    /// Returns the total size, in bytes, of the cached outputs that the session would still have after its client has
-    /// acknowledged those below `acknowledged_below`. This has nothing to do with kept log entries.
+    /// Returns the total size, in bytes, of the session's cached outputs with sequence numbers from
+    /// `acknowledged_below` on. These outputs stay cached when the client acknowledges the earlier ones.
     #[must_use]
     pub fn kept_bytes(&self, session: SessionId, acknowledged_below: SequenceNumber) -> u64 {
         let slot = self.sessions.find(session);
@@ -508,8 +516,8 @@ impl Host {
                 live.write(&mut residual);
             }
             digest.bytes(&residual);
-            // A machine can retain log entries as part of its state, and must not release one in `freeze` or `digest`.
-            // This call remembers such a release, so that the host stops at the next entry.
+            // A machine can keep log entries as part of its state, but must not release one in a read-only call.
+            // `check_readable` records such a release, so that the host stops at the next entry.
             let _ = self.check_readable("`freeze` or `digest`");
         }
         digest.finish()

@@ -1,7 +1,8 @@
 //! Maps names to the state machines that are compiled into a binary.
 //!
-//! A group refers to its machine by name. The registry holds a table of function pointers for each name, through which
-//! a machine can be created, restored and validated without knowing its type.
+//! A Raft group refers to its machine by name. The registry holds a table of function pointers for each name, through
+//! which a machine can be created, restored and validated without knowing its type. Calls into a machine go through a
+//! *guard*, a function that can catch panics.
 //!
 //! The registry also computes the *settings* that a group stores. They include:
 //!
@@ -43,11 +44,12 @@ type AlterVerdict = Result<(), &'static str>;
 
 type InspectFn = fn(Guard) -> Types;
 
-/// The maximum size of the settings that a new keyspace can be created with. If the shape would make the settings
-/// larger, it is left out. The keyspace's groups then get it later, through a log entry.
+/// The maximum size of the settings of a new group. If the shape would make them larger, it is left out, and the group
+/// gets it later through a log entry.
 const FIRST_SETTINGS_BYTES_MAX: usize = 64 << 10;
 
-/// The constants and functions of one type of state machine. All hosts that run this type share one instance.
+/// The constants and functions of one type of state machine. Most fields mirror the items of the traits `Machine` and
+/// `Operations`.
 pub(crate) struct MachineType {
     pub(crate) name: Option<&'static str>,
     pub(crate) version: u32,
@@ -57,7 +59,7 @@ pub(crate) struct MachineType {
     /// Whether the machine accepts commands without a session.
     pub(crate) takes_loose_commands: bool,
     pub(crate) commands_for_readers: &'static [u16],
-    /// Creates a machine from a version and the options that this version encoded.
+    /// Creates a machine, given a version and the options in that version's encoding.
     pub(crate) new: fn(u32, &[u8]) -> MachineResult,
     /// Decodes the state that the given version of the machine wrote into a checkpoint.
     pub(crate) thaw: fn(u32, &mut Stream) -> Result<Thawed, DecodeError>,
@@ -65,10 +67,11 @@ pub(crate) struct MachineType {
     pub(crate) restore: fn(u32, &[u8], Thawed) -> MachineResult,
     /// Checks that a state of the given version can be decoded, without keeping the result.
     pub(crate) try_state: fn(u32, &mut Stream) -> Result<(), DecodeError>,
-    /// Converts the options of the given version to the newest version's encoding, with all defaults written out.
+    /// Converts options from the given version's encoding to the newest version's, and fills in all default values.
     /// Returns `None` if the options cannot be decoded or serialised.
     pub(crate) full_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
-    /// Checks whether the options of the given version may change from the first encoded value to the second.
+    /// Checks whether the options may change. The arguments are the machine's version, the old encoded options, and the
+    /// new ones.
     pub(crate) may_alter: fn(u32, &[u8], &[u8]) -> AlterVerdict,
     /// Checks that a command decodes, and returns the maximum size of its output.
     pub(crate) check: fn(OperationId, &[u8]) -> Result<usize, Unfit>,
@@ -149,9 +152,9 @@ impl MachineType {
         }
     }
 
-    /// Encodes the complete settings for a group that is to use `wanted`. They contain the output sizes that this
-    /// binary declares, and `options`, which version `from` of the machine encoded. Returns `None` if the machine does
-    /// not accept the options.
+    /// Encodes the complete settings for a group that is to use `wanted`. The output sizes are those that this binary
+    /// declares. `options` is in the encoding of machine version `from`, and is converted if possible. Returns `None`
+    /// if the machine does not accept the options.
     pub(crate) fn settings(
         &self,
         guard: Guard,
@@ -162,13 +165,13 @@ impl MachineType {
         let mut made = None;
         let work = &mut || {
             let outputs = self.outputs_of(wanted.machine_version);
-            // Validate the options by creating a machine with them, both in their current and in their new form.
+            // Validate the options by creating a machine with them, before and after the conversion.
             let takes = |version, bytes: &[u8]| (self.new)(version, bytes).is_ok();
             if takes(from, options) {
                 let whole = (self.full_options)(from, options);
                 let whole = whole.filter(|whole| takes(wanted.machine_version, whole));
-                // Options that cannot be serialised keep their old bytes. The new version must be able to read those,
-                // or the settings entry would stop every replica.
+                // If the conversion has failed, the settings keep the old bytes. The wanted version must be able to
+                // read those, or the settings would stop every replica.
                 if whole.is_some() || takes(wanted.machine_version, options) {
                     made = Some((outputs, whole));
                 }
@@ -212,9 +215,8 @@ impl MachineType {
 
     /// Returns whether new groups can be created with the given version of the machine.
     ///
-    /// A group's settings list its commands, so this binary must know which commands an older version had. For each
-    /// later version, the machine must therefore either mark a command with `SINCE`, or list the version in
-    /// `VERSIONS_WITHOUT_COMMANDS`.
+    /// A group's settings list its commands, so this binary must know which commands were added after `version`. It
+    /// does if each later version is either the `SINCE` of some command, or listed in `VERSIONS_WITHOUT_COMMANDS`.
     fn can_begin_with(&self, version: u32) -> bool {
         let outputs = self.declared_outputs();
         let came_with = |output: &OutputLimit| (self.since)(output.operation());
@@ -242,7 +244,7 @@ pub struct UnknownMachine {
 #[derive(Clone)]
 pub struct Registry {
     machines: Vec<(&'static str, &'static MachineType)>,
-    /// The names registered by `machine_by_default`, which a later registration may take over.
+    /// The names registered by `machine_by_default`. A later registration of the same name replaces such a machine.
     replaceable: Vec<&'static str>,
     /// The machines whose types have yet to be inspected, each with the function that inspects it.
     uninspected: Vec<(&'static str, InspectFn)>,
@@ -294,10 +296,11 @@ impl Registry {
         self
     }
 
-    /// Registers the state machine `M` under `name`.
+    /// Registers the state machine `M` under `name`. Replaces a machine that `machine_by_default` has registered under
+    /// that name.
     ///
     /// # Panics
-    /// Panics if the name is already taken, except by `machine_by_default`.
+    /// Panics if any other machine has that name.
     #[must_use]
     pub fn machine<M: Operations>(mut self, name: &'static str) -> Self {
         if self.replaceable.extract_if(.., |it| *it == name).count() > 0 {
@@ -309,10 +312,10 @@ impl Registry {
         self
     }
 
-    /// Registers the state machine `M` under `name`. A later call of [`Self::inspect`] checks its types.
+    /// Registers the state machine `M` like `machine`. In addition, a later call of [`Self::inspect`] checks its types.
     ///
     /// # Panics
-    /// Panics if the name is already taken, except by `machine_by_default`.
+    /// Panics if the name is taken by a machine that was not registered with `machine_by_default`.
     #[must_use]
     pub fn machine_to_inspect<M: Operations>(mut self, name: &'static str) -> Self {
         self.uninspected.push((name, Types::of::<M>));
@@ -341,8 +344,8 @@ impl Registry {
             .map(|it| &it.1)
     }
 
-    /// Returns the flaws (types that the encoding cannot represent correctly) that would affect more data if the named
-    /// machine were upgraded from `version`.
+    /// Returns the flaws that an upgrade of the named machine from `version` would expose new data to. A *flaw* is a
+    /// type that the encoding cannot represent correctly.
     ///
     /// These are the flaws in the options, in the new state, and in new commands and their outputs. Flaws of commands
     /// that `version` already has are left out, because a machine cannot drop a command. Flaws of queries, answers and
@@ -360,9 +363,9 @@ impl Registry {
         })
     }
 
-    /// Registers the state machine `M` under `name`, unless another machine has that name or is registered under it
-    /// later. A library adds new machines in this way, because its users may already have their own machine of that
-    /// name.
+    /// Registers the state machine `M` as the default for `name`. Another machine with that name takes precedence,
+    /// whether it is registered earlier or later. This lets a library add a machine whose name some of its users may
+    /// already use.
     #[must_use]
     pub fn machine_by_default<M: Operations>(mut self, name: &'static str) -> Self {
         if self.lookup(name).is_err() {
@@ -395,11 +398,13 @@ impl Registry {
     }
 
     /// Returns the encoded settings for a new group of the named machine, with the given rules (cluster version) and
-    /// machine version. The settings contain all options explicitly, including those with default values. If the
-    /// options cannot be serialised in a form that this version reads, the settings contain `options` unchanged.
+    /// machine version.
     ///
-    /// Returns `None` if the machine does not accept the options. Also returns `None` if no options are given, and the
-    /// requested version is an older one that cannot read the defaults.
+    /// The settings spell out all options, including those with default values. If `machine_version` could not read
+    /// that form, or it cannot be serialised, they contain `options` unchanged.
+    ///
+    /// Returns `None` if the machine does not accept the options. Also returns `None` if `options` is empty and
+    /// `machine_version` cannot read the spelled-out defaults.
     ///
     /// # Errors
     /// Fails if this binary has no such machine.
@@ -440,8 +445,8 @@ impl Registry {
         machine.is_ok_and(|machine| machine.can_begin_with(version))
     }
 
-    /// Returns whether the given version of the named machine has a command whose log entry it may keep as part of its
-    /// state.
+    /// Returns whether the given version of the named machine may keep log entries as part of its state, which is the
+    /// case if any of its commands allows that.
     #[must_use]
     pub fn keeps(&self, name: &str, version: u32) -> bool {
         self.lookup(name).is_ok_and(|machine| {
@@ -488,8 +493,8 @@ impl Registry {
         is_refused
     }
 
-    /// Returns the reason why a group with the given machine and version may not change its options from `old` to
-    /// `new`. Returns `None` if it may, or if this binary cannot decide, for example because it lacks that version.
+    /// Returns the machine's objection to changing its encoded options from `old` to `new`. Returns `None` if the
+    /// change is allowed, or if this binary cannot decide, for example because it lacks that `version` of the machine.
     #[must_use]
     pub fn against_altering(
         &self,

@@ -1,13 +1,12 @@
-//! Starts a group from a backup. Such a group is *closed*, and serves no clients, until a settings entry opens it.
+//! Starts a Raft group from a backup. Such a group is *closed*, and serves no clients, until a settings entry opens it.
+//! That entry also ends all sessions from the backup. Timers fire even while the group is closed.
 //!
-//! The original group may have issued serial numbers (versions and fencing tokens) after the backup was taken, and the
-//! restored group must not repeat them. So it continues in a later *era*, which is a higher range of serial numbers.
-//! The era also shows whether the group is still closed, so checkpoints need no extra field for that:
+//! A state machine issues *serial numbers*, for example as fencing tokens. The original group may have issued more of
+//! them after the backup was taken, and the restored group must not repeat those. So it continues in a later *era*,
+//! which is a higher range of serial numbers. `serial_base` is the start of the current range.
 //!
-//! ```text
-//!   era of the backup  <  closed eras: timers fire, no client is served  <  opening era
-//!                                                                           └─ its entry ends all sessions
-//! ```
+//! The restored group starts in an era slightly below its *opening era*, and the opening entry moves it to the opening
+//! era. So the era alone shows whether the group is still closed, and checkpoints need no extra field for that.
 
 use crate::entries::input::Input;
 use crate::entries::payload::Open;
@@ -24,16 +23,18 @@ use alloc::vec::Vec;
 use margay_types::{ClientId, Index, LogTime, Rules, Term};
 
 impl Host {
-    /// A group that is restored from a backup starts this many eras (ranges of serial numbers) below the era in which
-    /// it opens to clients. The gap is needed because a forced recovery after the loss of a quorum also advances the
-    /// era by one, and must not open the group.
+    /// The number of eras (ranges of serial numbers) by which a group that is restored from a backup starts below the
+    /// era in which it opens to clients.
+    ///
+    /// A gap of one would not be enough. Each forced recovery from a lost quorum also advances the era by one, and must
+    /// not open the group.
     pub const CLOSED_ERAS: u32 = 4;
 
-    /// Creates a host around a state machine that was built outside of any log, for example from another system's data.
-    /// Freeze the host to get a checkpoint from which a group can be restored.
+    /// Creates a host for an existing `machine` value, for example one that was built from another system's data. Call
+    /// `freeze` on the host to get a checkpoint from which a group can be restored.
     ///
-    /// The host has one open session. That session ends at the entry that opens the restored group, so the machine gets
-    /// a call of `on_session` there.
+    /// The host has one placeholder session, which ends when the restored group opens to clients. This gives the
+    /// machine a call of `on_session` at that moment.
     ///
     /// # Errors
     /// Fails if the machine does not accept the options, or panics.
@@ -64,8 +65,9 @@ impl Host {
         Ok(host)
     }
 
-    /// Marks the group as restored from a backup, and as closed to clients until it reaches `era`. Each host of such a
-    /// group must get this call before it applies an entry.
+    /// Marks the group as restored from a backup, and as closed to clients until it reaches `era`. Also advances the
+    /// current era to at least `era - CLOSED_ERAS`. Call this on every replica of such a group, before it applies an
+    /// entry.
     pub fn close_until(&mut self, era: u32) {
         let closed = era.saturating_sub(Self::CLOSED_ERAS);
         self.serial_base = self.serial_base.max(serial_base(closed.into()));

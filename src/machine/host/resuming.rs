@@ -1,8 +1,8 @@
 //! Applies an entry in several steps, when the state machine has called [`Context::pause`](crate::Context::pause) so
 //! that other work on the thread can run.
 //!
-//! The paused callback (a command or a timer) is called again until it finishes. The machine chooses where it pauses,
-//! so all replicas make the same calls. Only the time between the calls differs.
+//! The paused callback (the machine's handler of a command or a timer) is called again until it finishes. The machine
+//! chooses where it pauses, so all replicas make the same calls. Only the time between the calls differs.
 
 use crate::entries::input::Input;
 use crate::host::host::{ApplyMode, Entry, Host};
@@ -14,8 +14,8 @@ use margay_types::{Index, LogTime, Term};
 impl Host {
     /// Applies an entry like [`Self::apply`], but returns early if the state machine pauses.
     ///
-    /// While [`Self::is_paused`] returns true, call this method again with the same entry, and neither query nor freeze
-    /// the host. Only the last call leaves the results in `answers`.
+    /// While [`Self::is_paused`] returns true, call this method again with the same entry. In between, run no query and
+    /// take no checkpoint. Only the last call leaves the results in `answers`.
     ///
     /// # Errors
     /// Fails if the host has stopped, at this entry or before.
@@ -62,8 +62,10 @@ impl Host {
         Ok(())
     }
 
-    /// Restores the results of a paused entry so far. If a timer had paused, calls it again and fires the remaining
-    /// timers. If a command had paused, the caller applies it again.
+    /// Ends the pause, and moves the results from before the pause back into `answers`.
+    ///
+    /// If a timer's callback had paused, also calls it again, and then fires the other due timers. A paused command is
+    /// not called here, so the caller must apply it again.
     #[cold]
     #[inline(never)]
     pub(crate) fn resume(&mut self, entry: Entry, answers: &mut Answers) -> Result<(), Stopped> {

@@ -1,18 +1,16 @@
-//! Revokes a session, which is how an operator ends it. The client is cut off immediately, but the state machine sees
-//! the end only one session timeout later.
+//! Revokes a session, which is how an operator ends it. To the client, the session has expired immediately. The state
+//! machine sees it end only one session timeout later, through an ordinary expiry.
 //!
-//! The delay protects locks. A client trusts its locks for less than one timeout, counted from when it sent its last
-//! request that the group confirmed. No request that is sent after the revocation's timestamp is confirmed. So even a
-//! client that never learns of the revocation has stopped trusting its locks before the machine gives them to another
-//! client. The client cannot shorten the delay: closing or reopening the session has no effect.
+//! The delay protects locks that the session holds. A client trusts its locks for less than one timeout after sending a
+//! request that the group confirms. The group confirms no request that is sent after the revocation. So within one
+//! timeout, the client stops trusting its locks, even if it never learns of the revocation. Only then can the machine
+//! give them to another client.
 //!
-//! ```text
-//!   open ── revocation ──> revoked ── one timeout, then an ordinary expiry ──> ended
-//!                          (expired for its client, but still open for the machine)
-//! ```
+//! The client cannot shorten the delay: closing or reopening the session has no effect.
 //!
-//! A revocation is logged as an expire entry with the list `0, session`. No session has the id 0. Before cluster
-//! version [`Rules::RESTORING`], such an entry is applied as an ordinary expire entry.
+//! A revocation is logged as an *expire entry*, which normally lists the ids of sessions to expire. No session has the
+//! id 0, so the list `[0, session]` marks a revocation. Before cluster version [`Rules::RESTORING`], the mark is not
+//! recognized, and the entry is applied as an ordinary expire entry.
 
 use crate::entries::payload::SessionNumber;
 use crate::host::host::{Entry, Host};
@@ -32,7 +30,8 @@ pub struct ListedSession {
     pub view: SessionView,
     /// The log time (the group's replicated clock) of the client's last logged activity, or of the revocation.
     pub heard: LogTime,
-    /// Whether an operator has ended the session, and the state machine has not been notified yet.
+    /// Whether an operator has revoked the session. The client can then no longer use it, but the state machine regards
+    /// it as open until its timeout elapses.
     pub is_revoked: bool,
 }
 
@@ -88,8 +87,8 @@ impl Host {
     }
 }
 
-/// Adds an answer which reports the revoked session as expired. Also writes the session's id to the entry's output, so
-/// that it becomes part of the hash that replicas compare.
+/// Adds an answer which tells the client that its revoked session has expired. Also writes the session's id to the
+/// entry's output, which replicas hash and compare to detect divergence.
 pub(super) fn answer_as_expired(entry: Entry, session: SessionId, answers: &mut Answers) -> Code {
     let output = answers.effects.output_mut();
     output.extend_from_slice(&session.number().to_le_bytes());

@@ -1,12 +1,12 @@
 //! Applies the entries that open, close, expire and refresh client sessions. A refresh entry records keep-alives.
 //!
-//! The state machine is notified of the start and end of a session at the entry that causes it, unless an operator has
-//! skipped that entry or call. When a new session replaces an older one of the same client, the machine is notified of
-//! the end first.
+//! The state machine is notified of the start and end of a session at the entry that causes it. An operator can
+//! suppress that call, for example if it panics. When a new session replaces an older one of the same client, the
+//! machine is notified of the end first.
 //!
-//! At the first cluster version (`Rules::FIRST`), opening a session differs in two ways:
+//! `Rules` are cluster versions. At the oldest, `Rules::FIRST`, opening a session differs in two ways:
 //!
-//! * The new session is already listed when the machine is notified of the old one's end.
+//! * The new session is already in the session table when the machine is notified of the old one's end.
 //! * A repeated open entry does not restart the session's timeout.
 //!
 //! Timeouts are measured in *log time*, the replicated clock that advances with the timestamps of the entries.
@@ -26,12 +26,12 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Rules, SequenceNumber, SessionId};
 
 impl Host {
-    /// Applies the first entry of a term, which postpones the expiry of sessions so that clients can find the new
-    /// leader. Since `Rules::READERS`, this extension is limited (see `floors.rs`).
+    /// Applies the first entry of a term, which restarts the timeouts of all sessions so that clients can find the new
+    /// leader. Since `Rules::READERS`, this postpones an expiry by at most one timeout (see `floors.rs`).
     ///
-    /// The exception is a jump in log time. The entry normally has the same time as the previous one. Its time is later
-    /// if the leader knew of later entries that have since been overwritten. Such a jump must not bring an expiry
-    /// nearer, so all sessions then get a full timeout.
+    /// That limit does not apply if the entry advances log time. This happens if the leader knew of later entries,
+    /// which have since been overwritten. The jump in time must not bring an expiry nearer, so all sessions then get a
+    /// full timeout.
     pub(crate) fn apply_new_term(&mut self, entry: Entry) -> Code {
         let floors = self.sessions.floors_mut();
         match self.rules < Rules::READERS || entry.time > self.log_time {
@@ -42,11 +42,13 @@ impl Host {
     }
 
     /// Must be called after a configuration entry was applied, with the number of forced recoveries that the entry
-    /// adds. In a forced recovery, an operator lets the group continue without its quorum, so keep-alives and commands
-    /// may have been lost.
+    /// adds. In a *forced recovery*, an operator lets the group continue without its quorum, so keep-alives and
+    /// commands may have been lost.
     ///
-    /// All sessions therefore get a full timeout, in which their clients can find out that they are cut off. Serial
-    /// numbers (versions and fencing tokens) continue in a higher range, so that the lost ones are not issued again.
+    /// All sessions get a full timeout, in which their clients can find out that they are cut off. The serial numbers
+    /// that the machine issues, for example as fencing tokens, move to a higher range. That avoids repeating numbers
+    /// which lost commands have issued.
+    ///
     /// Does nothing before `Rules::READERS`.
     pub fn on_recovered(&mut self, recoveries: usize) {
         if recoveries > 0 && self.rules >= Rules::READERS {
@@ -55,6 +57,8 @@ impl Host {
         }
     }
 
+    /// Applies an open entry. A new session's id is the index of the entry. A *keyed* session is one that implements an
+    /// idempotency key.
     pub(crate) fn apply_open(
         &mut self,
         entry: Entry,
@@ -134,8 +138,10 @@ impl Host {
     }
 
     /// Applies an expire entry. A listed session ends only if its timeout has elapsed at this entry, because a command
-    /// or keep-alive may have been committed since the expiry was proposed. An expire entry can instead encode the
-    /// owner of a session (`owning.rs`) or a revocation (`revoking.rs`).
+    /// or keep-alive may have been committed since the expiry was proposed.
+    ///
+    /// Lists that begin with the id 0 can have other meanings: they record the owner of a session (`owning.rs`), or
+    /// that an operator has revoked a session (`revoking.rs`).
     pub(crate) fn apply_expire(
         &mut self,
         entry: Entry,
@@ -166,7 +172,8 @@ impl Host {
         Ok(Code::Output)
     }
 
-    /// Ends all sessions of a group that was restored from a backup. Their clients know only the original group.
+    /// Ends all sessions of a group that was restored from a backup. Those sessions belong to clients of the original
+    /// group.
     pub(crate) fn end_all_sessions(
         &mut self,
         entry: Entry,
@@ -219,6 +226,7 @@ impl Host {
         Ok(())
     }
 
+    /// Ends an open session, and notifies the machine and the client.
     fn end(
         &mut self,
         entry: Entry,
@@ -238,7 +246,7 @@ impl Host {
     }
 
     /// Adds an answer which notifies the connected client that its session has ended. Also writes the session's id to
-    /// the entry's output, so that it becomes part of the hash that replicas compare.
+    /// the entry's output, which replicas hash and compare to detect divergence.
     fn report_ended(
         &mut self,
         entry: Entry,
@@ -271,7 +279,7 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
         if entry.mode == ApplyMode::Skip {
-            // The purpose of skipping this entry is to avoid the machine's reaction to it.
+            // An operator has skipped this entry, so it must not run any code of the machine.
             return Ok(());
         }
         let cause = CallbackCause::Session(session, change);

@@ -35,8 +35,8 @@ impl Stopped {
         self.reason == StopReason::Refused && self.message == Self::BEING_BUILT
     }
 
-    /// Returns whether the stop is temporary ("passing"), because the state is still being received or read. If nothing
-    /// goes wrong, the replica gets a state machine without intervention.
+    /// Returns whether the stop is temporary, because the state is still being received or read. If nothing goes wrong,
+    /// the replica will run without an operator's help.
     #[must_use]
     pub fn is_passing(&self) -> bool {
         self.awaits_state() || self.is_being_built()
@@ -57,29 +57,35 @@ impl Stopped {
 
 /// The kinds of failures that stop a host.
 ///
-/// Other programs match on this enum without a `_` arm, so it must get neither a new variant nor `non_exhaustive`.
-/// Report a new cause with the variant that has the same remedy, and describe it in [`Stopped::message`]. If code must
-/// distinguish the cause, give [`Host`](crate::Host) a method that returns a `non_exhaustive` type.
+/// For maintainers: other programs match on this enum exhaustively, so a new variant or `non_exhaustive` would break
+/// them. Report a new cause with the existing variant that calls for the same remedy, and describe it in
+/// [`Stopped::message`]. If code must distinguish the cause, give [`Host`](crate::Host) a method that returns a
+/// `non_exhaustive` type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StopReason {
     /// The state machine panicked. If that happened in a command, a timer or `on_session`, an operator can skip the
     /// call.
     #[error("the machine panicked")]
     Panicked,
-    /// This binary does not know the entry's command, or cannot decode the entry. Usually the leader that appended the
-    /// entry ran a different binary.
+    /// The entry is unusable for this binary, which does not know its command or cannot decode it. Usually the leader
+    /// that appended the entry ran a different binary.
     #[error("the machine has no such command")]
     Unfit,
-    /// The entry skips an earlier entry or callback that this host has already applied. The host must be restored from
-    /// a checkpoint that precedes the skipped entry.
+    /// An operator's request to skip an entry or a call into the machine came after this host had already applied it.
+    /// The host must be restored from a checkpoint that precedes the skipped entry.
     #[error("the entry skips one that was applied already")]
     SkipCameLate,
-    /// This binary cannot run the group, either at all or since an upgrade of the group. Run a binary that can.
-    /// Placeholders for a state that is not in memory also use this reason.
+    /// This binary cannot run the group, for example because the group was upgraded to a version that it lacks. Run a
+    /// binary that can.
+    ///
+    /// This reason is also used, without any failure, for a host whose state is not in memory. The methods of `Stopped`
+    /// identify those cases.
     #[error("this binary cannot run the group")]
     Refused,
-    /// The state cannot be saved in a checkpoint. Either it cannot be serialised or read back, or the machine has
-    /// misused its `Kept` handles, with which it retains log entries as part of its state.
+    /// The state cannot be saved in a checkpoint, for one of two reasons:
+    ///
+    /// * The state cannot be serialised, or cannot be read back.
+    /// * The machine has misused a `Kept` handle, with which it retains a log entry as part of its state.
     #[error("the machine's state cannot be kept")]
     Unkept,
     /// The replicas computed different results from the same entries. Either this replica differs from the majority, or

@@ -1,20 +1,34 @@
 //! Writes and reads the parts that checkpoints have since format 3: the unacknowledged events of sessions, the timers,
 //! and the calls into the state machine that an operator has skipped. `checkpoint.rs` shows the rest of the layout.
 //!
-//! ```text
-//!  after each cached output   count u32 of the sessions that must receive the command's events before its answer
-//!                             | digest of the command u32 (0 before cluster version 12)
-//!                             | if the count is not 0: time u64, (session u64, event number u64)*
-//!  after each session         overflow policy u32 | flags u32: revoked, owned (0 before cluster version 9)
-//!                             | count of events u64 | if owned: principal u64
-//!                             | (index u64, ordinal u64, at an event's first occurrence: time u64, bytes)*
-//!  after all sessions         number of timers ever set u64
-//!                             | timers: count u64, (key 16 bytes, deadline u64, period u64, creation u64)*
-//!                             | skipped callbacks: count u64, (index u64, number u64)*
-//! ```
+//! An *event* is a message from the machine to sessions. It is identified by the index of its log entry and by its
+//! *ordinal*, which numbers the events of that entry. Its payload is written only at its first occurrence, however many
+//! sessions have yet to receive it.
 //!
-//! An event is identified by the index of its entry and by its *ordinal*, which numbers the events of that entry. So
-//! its payload is written only once, however many sessions have yet to receive it.
+//! ```text
+//! After each cached output of a command:
+//!     u32   count of receivers: the sessions that must receive the command's events before it is answered
+//!     u32   digest of the command (0 before cluster version 12)
+//!     if the count is not 0:
+//!         u64   log time
+//!         for each receiver: session u64, event number u64
+//!
+//! After each session:
+//!     u32   overflow policy (whether the session ends if its events must be dropped)
+//!     u32   flags: revoked, owned (0 before cluster version 9)
+//!     u64   count of events
+//!     u64   the owner (only if owned)
+//!     for each event:
+//!         index u64, ordinal u64
+//!         only at its first occurrence: log time u64, length u64, payload
+//!
+//! After all sessions:
+//!     u64   number of timers ever set
+//!     u64   count of timers
+//!     for each timer: key (16 bytes), deadline u64, period u64, creation number u64
+//!     u64   count of skipped calls
+//!     for each call: index u64, number within that entry u64
+//! ```
 
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::encoding::trial;
@@ -32,14 +46,14 @@ use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, LogTime, Overflow, PrincipalId, SessionId};
 
-/// The flag for a session that an operator has revoked. The flags are the upper half of a `u64` whose lower half is the
-/// overflow policy.
+/// The flag for a session that an operator has revoked. The code handles the overflow policy and the flags as one
+/// `u64`, with the flags in the upper half.
 const REVOKED: u64 = 1 << 32;
 /// The flag for a session that is owned by a principal (an authenticated identity).
 const OWNED: u64 = 1 << 33;
 
-/// The events that were written or read so far, by index and ordinal. Only the first occurrence of an event has its
-/// payload.
+/// Writes or reads the events of sessions. It remembers the events so far, by index and ordinal, because only the first
+/// occurrence of an event has its payload.
 #[derive(Default)]
 pub(super) struct KnownEvents {
     written: BTreeSet<(Index, u64)>,
@@ -94,8 +108,7 @@ impl KnownEvents {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(vacant) => {
                     let (time, payload) = (LogTime::new(bytes.u64()?), bytes.bytes()?);
-                    // A trial (see `trial.rs`) only checks that the checkpoint can be decoded, so the payload is
-                    // discarded.
+                    // A *trial* only checks that the checkpoint can be decoded, so it discards the payload.
                     let kept = if trial::is_active() {
                         &payload[..0]
                     } else {
@@ -120,6 +133,7 @@ impl KnownEvents {
     }
 }
 
+/// Writes the part that follows a cached output. The count of receivers and the digest share one `u64`.
 pub(super) fn write_output_trailer(output: &CachedOutput, sink: &mut dyn Sink) {
     let digest = u64::from(output.digest.0) << 32;
     let Some(awaited) = output.awaited() else {
@@ -137,6 +151,7 @@ pub(super) fn write_output_trailer(output: &CachedOutput, sink: &mut dyn Sink) {
     }
 }
 
+/// Reads the part that follows a cached output, and adds it to `output`.
 pub(super) fn read_output_trailer(
     mut output: CachedOutput,
     bytes: &mut Stream,
@@ -175,6 +190,7 @@ impl Supplement {
         }
     }
 
+    /// Reads the timers and the skipped callbacks. The timers must be sorted by deadline and creation number.
     pub(super) fn read(bytes: &mut Stream) -> Result<Self, DecodeError> {
         let (mut timers, mut last) = (Timers::default(), None);
         timers.created = bytes.u64()?;

@@ -1,12 +1,10 @@
-//! Restores a `Host` (the runner of a group's state machine) from a checkpoint, which is a snapshot of the group's
+//! Restores a `Host` (the runner of a Raft group's state machine) from a checkpoint, which is a snapshot of the group's
 //! state. `checkpoint.rs` shows the formats.
 //!
-//! The state may be large, and decoding it must not block the group's thread. So there are two steps. The slow step
-//! reads the bytes piece by piece, on any thread. The quick step creates the machine from the decoded values.
+//! The state may be large, and decoding it must not block the group's thread. So there are two steps:
 //!
-//! ```text
-//!   bytes ── ThawedHost::read, on any thread ──> ThawedHost ── restore, on the thread of the group ──> Host
-//! ```
+//! 1. `ThawedHost::read` decodes (*thaws*) the bytes piece by piece. It is slow, and may run on any thread.
+//! 2. `ThawedHost::restore` creates the machine from the decoded values. It is quick, and runs on the group's thread.
 //!
 //! Terms:
 //!
@@ -14,6 +12,7 @@
 //! * The *live set* lists the log entries that the machine keeps as part of its state. A checkpoint contains only this
 //!   list, and the machine is given the entries after the restore (see `keeping.rs`).
 //! * A *trial* decodes a checkpoint only to check that this is possible, and discards the values.
+//! * The *position* is the index, term and log time (replicated clock) of the last applied entry.
 
 use crate::encoding::pieces::{DecodeError, Stream};
 use crate::encoding::trial;
@@ -74,10 +73,14 @@ impl Host {
         ThawedHost::read(registry, bytes)?.restore(registry)
     }
 
-    /// Checks that a checkpoint can be decoded, before the entries that it replaces are deleted.
+    /// Checks that a checkpoint can be decoded. Call this before deleting the entries that the checkpoint replaces.
     ///
-    /// The decoded values are discarded immediately. So this check may reject a valid checkpoint if the state machine's
-    /// decoder looks at values that it has read earlier, or if an older version of the machine wrote the checkpoint.
+    /// The decoded values are discarded immediately, to save memory. So the check may reject a valid checkpoint in two
+    /// cases:
+    ///
+    /// * The state machine's decoder looks at values that it has read earlier.
+    /// * An older version of the machine wrote the checkpoint.
+    ///
     /// Only [`Self::restore_from`] can determine whether such a checkpoint is valid.
     ///
     /// # Errors
@@ -249,7 +252,8 @@ pub(super) struct CheckpointParts {
     chain: [u8; 16],
     /// Earlier values of `chain`.
     history: VecDeque<(Index, [u8; 16])>,
-    /// The indexes of the skipped entries whose skip entry has not been applied yet.
+    /// The indexes of entries that an operator has skipped. Each stays here until the later log entry that requested
+    /// the skip is applied.
     skipped: shared::Map<u64, ()>,
     /// The session table. In a trial it contains no open sessions, which are only counted.
     sessions: SessionTable,
@@ -292,6 +296,7 @@ impl CheckpointParts {
         Ok((host, in_force, parts))
     }
 
+    /// Decodes the parts between the settings and the residual.
     pub(super) fn decode(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
         let (position, live) = read_position(format, bytes)?;
         let chain = bytes.array()?;
@@ -328,6 +333,7 @@ impl CheckpointParts {
     }
 }
 
+/// Reads the magic bytes, and returns the number of the checkpoint's format. Fails for an unknown format.
 pub(super) fn read_format(bytes: &mut Stream) -> Result<u16, DecodeError> {
     let (magic, format) = (bytes.array()?, bytes.u16()?);
     if magic == MAGIC && (FORMAT_1..=FORMAT_5).contains(&format) {
@@ -451,7 +457,8 @@ mod tests {
     use super::*;
     use alloc::vec::Vec;
 
-    /// How many of these sessions are kept, and how many are counted.
+    /// Decodes a table of two sessions with these ids. Returns how many sessions the table holds, and how many were
+    /// counted.
     fn decode(ids: [u64; 2]) -> Option<(usize, usize)> {
         let mut bytes = Vec::from([0_u8; 8 + 4]);
         bytes.extend(2_u32.to_le_bytes());

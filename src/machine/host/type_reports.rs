@@ -1,7 +1,8 @@
-//! Reports a state machine's gauges (its own metrics), and problems or changes in the machine's types.
+//! Reports problems or changes in a state machine's types, and the machine's gauges (its own metrics).
 //!
-//! A group stores the *shape* of its machine's types, which describes how they are encoded. A newer binary may have
-//! additional commands or enum variants. The group accepts those only after a settings entry has stored the new shape.
+//! A Raft group stores the *shape* of its machine's types, which describes how they are encoded. A newer binary may
+//! have additional commands or enum variants. The group accepts those only after a settings entry has stored the new
+//! shape.
 
 use crate::entries::settings::Settings;
 use crate::host::host::Host;
@@ -19,22 +20,23 @@ impl Host {
         self.type_state.own().map_or(&[], |it| it.flaws())
     }
 
-    /// Describes each command, enum variant or other addition that this binary has, but the group's stored types lack.
-    /// The group does not accept commands that use these additions yet.
+    /// Returns a description of each command, enum variant or other addition that this binary has, but the group's
+    /// stored shape (its description of the types) lacks. The group does not accept commands that use these additions
+    /// yet.
     #[must_use]
     pub fn additions(&self) -> &[String] {
         self.type_state.additions()
     }
 
-    /// Returns whether the group's stored description of the types is missing or differs from this binary's, and could
-    /// be replaced by this binary's.
+    /// Returns whether the group's stored shape (its description of the types) should be replaced by this binary's.
+    /// That requires that the stored shape is missing or different, and that the group can store the new one.
     #[must_use]
     pub fn has_older_types(&self) -> bool {
         self.rules >= Rules::TRUST && self.type_state.newer_shape(self.version).is_some()
     }
 
-    /// Returns the payload of a settings entry that stores the description of this binary's types, or `None` unless
-    /// `has_older_types` is true. Append it only if all replicas have these types.
+    /// Returns the payload of a settings entry that stores this binary's shape. Returns `None` if `has_older_types` is
+    /// false. Append the entry only if the binaries of all replicas have the same types.
     #[must_use]
     pub fn settings_with_own_types(&self) -> Option<Vec<u8>> {
         let shape = self
@@ -52,7 +54,7 @@ impl Host {
         if let Some(machine) = &self.machine
             && (self.guard)(&mut || machine.gauges(&mut gauges)).is_err()
         {
-            // Discard the gauges that were set before the panic, because an incomplete sum would be misleading.
+            // Discard the gauges that were set before the panic, because they are incomplete and could mislead.
             gauges = Gauges::default();
             gauges.add("gauges_panicked", 1.0);
         }

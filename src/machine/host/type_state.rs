@@ -16,12 +16,13 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 
+/// This binary's types, the group's stored shape, and how they differ.
 #[derive(Debug, Default)]
 pub(crate) struct TypeState {
-    /// The types of this binary's machine. `None` if the machine was not inspected.
+    /// The types of this binary's machine. `None` if the registry has not inspected them.
     own: Option<Arc<Types>>,
-    /// The shape that the group has stored for its current version of the machine. If the group was created or upgraded
-    /// without a shape, this is `None` until all replicas have offered the same shape.
+    /// The shape that the group has stored for its current version of the machine. It is `None` if the group was
+    /// created or upgraded without a shape. Such a group stores one later, when all replicas report the same shape.
     shape: Option<Arc<[u8]>>,
     /// The differences between this binary's types and the stored shape, if there are any.
     difference: Option<Box<Comparison>>,
@@ -53,6 +54,7 @@ impl TypeState {
         Some(own.compare(version, shape))
     }
 
+    /// Records the group's stored shape, and compares it with this binary's. Equal shapes share one allocation.
     pub(crate) fn set_stored_shape(&mut self, version: u32, shape: Option<&[u8]>) {
         let own = self.own.as_ref().filter(|own| Some(own.shape()) == shape);
         self.shape = own
@@ -68,7 +70,8 @@ impl TypeState {
         self.difference.as_ref().map_or(&[], |it| &it.additions)
     }
 
-    /// Returns this binary's shape, if the group should store it in place of its current shape.
+    /// Returns this binary's shape, if the group should store it in place of its current shape. That requires that the
+    /// shapes differ, that the new one is small enough, and that `version` is this binary's newest.
     pub(crate) fn newer_shape(&self, version: u32) -> Option<&[u8]> {
         let own = self
             .own()
@@ -76,13 +79,15 @@ impl TypeState {
         Some(own.shape()).filter(|it| Some(*it) != self.shape())
     }
 
-    /// Returns whether the encoded operation may be decoded and, if it is a command, appended to the log. This runs
-    /// code of the state machine, which may panic.
+    /// Returns whether the group accepts the encoded command or query that `role` identifies. Call this before decoding
+    /// it. This runs code of the state machine, which may panic.
     #[inline]
     pub(crate) fn admits(&self, role: Role, bytes: &[u8]) -> bool {
         !self.needs_checks || self.own().is_none_or(|own| self.passes(own, role, bytes))
     }
 
+    /// The slow path of `admits`. Refuses a command that is new or uses a new enum variant. Also runs the operation's
+    /// *gate*, which guards against values that are nested too deeply or would not decode correctly.
     #[inline(never)]
     fn passes(&self, own: &Types, role: Role, bytes: &[u8]) -> bool {
         let Some(gate) = own.gates.iter().find(|it| it.role == role) else {

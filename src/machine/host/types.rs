@@ -1,8 +1,10 @@
 //! Holds the results of inspecting a state machine's types, which a process does once for each machine.
 //!
-//! The encoding has no field names, so a changed type could silently misread stored data, and some serde attributes do
-//! not work at all. The inspection therefore computes the *shape*, which describes how the types are encoded and can be
-//! compared with a stored shape. It also finds *flaws*, which are types that the encoding cannot represent correctly.
+//! The encoding has no field names, so a changed type could silently misread stored data. To detect that, the
+//! inspection computes the *shape*, which describes how the types are encoded and can be compared with a stored shape.
+//!
+//! The inspection also finds *flaws*, which are types that the encoding cannot represent correctly, for example because
+//! of an unsupported serde attribute.
 
 use crate::encoding::pieces::Arena;
 use crate::guard::Guard;
@@ -23,10 +25,10 @@ pub struct Types {
     /// The encoding of `shape`.
     pub(super) bytes: Arc<[u8]>,
     flaws: Vec<Flaw>,
-    /// The hash maps and sets that occur outside of outputs and events. Their unstable order does not count as a flaw.
-    /// `unordered_states` reports those that are in the state.
+    /// The uses of hash maps and sets whose unstable order is tolerated: all except those in outputs and events. They
+    /// are not in `flaws`.
     unordered: Vec<Flaw>,
-    /// For each command and query, the checks that its bytes need before they are decoded.
+    /// For each command and query, its *gate*: the checks that its bytes need before they are decoded.
     pub(super) gates: Vec<Gate>,
     pub(super) version: u32,
     /// The first version of the machine that writes its state with the current type.
@@ -64,8 +66,8 @@ impl Types {
         }
     }
 
-    /// Returns the types that the encoding cannot represent correctly. A server refuses to create a keyspace for a
-    /// machine that has such a flaw.
+    /// Returns the types that the encoding cannot represent correctly. A server refuses to create a keyspace (a named
+    /// data set) whose machine has such a flaw.
     #[must_use]
     pub fn flaws(&self) -> &[Flaw] {
         &self.flaws
@@ -78,6 +80,7 @@ impl Types {
             .filter(|it| it.role == Some(Role::State))
     }
 
+    /// Returns whether some command or query always needs checks, because its type is flawed or may be recursive.
     pub(super) fn has_risky_gate(&self) -> bool {
         self.gates.iter().any(Gate::is_risky)
     }
@@ -97,7 +100,8 @@ impl Types {
     /// Compares these types with a shape that was stored for the given version of the machine.
     #[must_use]
     pub fn compare(&self, version: u32, shape: &[u8]) -> Comparison {
-        // Older options and states are not compared, because the machine itself converts them.
+        // Do not compare options or a state that are in an older version's format, because the machine converts those
+        // itself.
         let is_compared = |role| {
             (role != Role::Options || version == self.version)
                 && (role != Role::State || version >= self.state_since)

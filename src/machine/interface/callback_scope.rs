@@ -26,7 +26,7 @@ pub enum PublishError {
     /// the data.
     #[error("the event has {0} bytes; at most {EVENT_BYTES_MAX} are allowed")]
     TooLarge(usize),
-    /// The group still runs a cluster version without events, until `margay upgrade finalize` raises that version.
+    /// The group's cluster version is too old for events. `margay upgrade finalize` raises that version.
     #[error("the group has no events before `margay upgrade finalize`")]
     NotInForce,
 }
@@ -42,7 +42,7 @@ pub enum TimerError {
     /// timer for the earliest.
     #[error("the group has {TIMERS_MAX} timers already")]
     TooMany,
-    /// The group still runs a cluster version without timers, until `margay upgrade finalize` raises that version.
+    /// The group's cluster version is too old for timers. `margay upgrade finalize` raises that version.
     #[error("the group has no timers before `margay upgrade finalize`")]
     NotInForce,
 }
@@ -50,7 +50,7 @@ pub enum TimerError {
 /// Everything outside the state machine that one callback may read or change.
 pub(crate) struct CallbackScope<'a> {
     pub(crate) index: Index,
-    /// The base that `Context::serial` adds to the index.
+    /// The start of the current range of serial numbers. `Context::serial` is this base plus `index`.
     pub(crate) serial_base: u64,
     pub(crate) time: LogTime,
     /// The cluster version that the group uses.
@@ -59,7 +59,8 @@ pub(crate) struct CallbackScope<'a> {
     pub(crate) version: u32,
     /// The position of this callback among the callbacks of its log entry, counted from 1.
     pub(crate) callback: u64,
-    /// In a timer's callback, the number of the timer's deadlines that have passed. In other callbacks, 0.
+    /// In a timer's callback, the number of the timer's deadlines that have passed, which is at least 1. In other
+    /// callbacks, 0.
     pub(crate) periods: u64,
     /// Whether the callback may pause, which means that it returns early and is called again for the same entry.
     pub(crate) may_pause: bool,
@@ -76,6 +77,9 @@ pub(crate) struct CallbackScope<'a> {
 impl CallbackScope<'_> {
     /// Queues an event for each of the given sessions that is open. If some are not open, the error names the last of
     /// them.
+    ///
+    /// Also appends a record to `effects.events`: the event's length, its bytes, the ids of the receiving sessions, and
+    /// 0 as a terminator.
     pub(crate) fn publish(
         &mut self,
         sessions: impl IntoIterator<Item = SessionId>,
@@ -111,6 +115,7 @@ impl CallbackScope<'_> {
         published
     }
 
+    /// Encodes an event into `effects.encoded`. Fails if the event is too large, or the cluster version has no events.
     fn encode(&mut self, event: &impl Encode) -> Result<(), PublishError> {
         if self.rules < Rules::EVENTS {
             return Err(PublishError::NotInForce);
@@ -125,6 +130,8 @@ impl CallbackScope<'_> {
         Ok(())
     }
 
+    /// Sets the timer `key` to fire after the delay `after`, and then with the period `repeat`, if one is given. The
+    /// period is raised to at least `TIMER_NS_MIN`. Within a timer's callback, so is the delay.
     pub(crate) fn schedule(
         &mut self,
         key: TimerKey,
@@ -157,6 +164,7 @@ impl CallbackScope<'_> {
         was_set
     }
 
+    /// Returns a pseudo-random number that is the same on every replica.
     pub(crate) fn next_random(&mut self) -> u64 {
         self.random_count += 1;
         let input = [self.index.number(), self.callback, self.random_count].map(u64::to_le_bytes);
@@ -165,6 +173,7 @@ impl CallbackScope<'_> {
     }
 }
 
+/// Converts a delay or period to nanoseconds. Fails if it exceeds `TIMER_NS_MAX`.
 fn nanoseconds(time: Duration) -> Result<u64, TimerError> {
     let time_ns = u64::try_from(time.as_nanos()).ok();
     time_ns

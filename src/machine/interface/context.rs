@@ -1,5 +1,5 @@
-//! The arguments that a state machine receives: `Commit` with a command, `Context` with each callback, and `View` with
-//! a query.
+//! The arguments that a state machine receives: a `Commit` with each command, a `Context` with `apply`, `on_session`
+//! and `on_timer`, and a `View` with each query.
 //!
 //! All times here are *log time*, the replicated clock of a Raft group. The leader stores it in each entry, so all
 //! replicas see the same value.
@@ -11,7 +11,7 @@ use core::time::Duration;
 use margay_types::Rules;
 use margay_types::{Index, LogTime, SessionId};
 
-/// The log position and the session of a command, without the command itself.
+/// The origin of a command: its position in the log, its time and its session. This is a `Commit` without the command.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
     /// The index of the command's entry.
@@ -29,7 +29,7 @@ pub struct Commit<C> {
     pub index: Index,
     /// The log time (the group's replicated clock) of the command's entry. A state machine must use no other clock.
     pub time: LogTime,
-    /// The session that sent the command. Commands of the consistency level `None` have no session.
+    /// The session that sent the command. `None` if the command was sent without a session.
     pub session: Option<SessionId>,
     /// The command.
     pub command: C,
@@ -42,8 +42,8 @@ pub enum SessionChange {
     Opened,
     /// The client has closed the session. `Context::sessions` no longer lists it.
     Closed,
-    /// The session has ended without being closed, for example because its client was silent for too long or opened
-    /// another session. `Context::sessions` no longer lists it.
+    /// The session has ended without being closed. For example, its client was silent for too long, or replaced it with
+    /// a new session. `Context::sessions` no longer lists it.
     Expired,
 }
 
@@ -110,29 +110,30 @@ impl<'a, M> Context<'a, M> {
     /// Returns a serial number for the entry that is being applied. Use it for versions and fencing tokens that clients
     /// store and compare.
     ///
-    /// The number equals the index until the group goes through a forced recovery or a restore from a backup, or until
-    /// its keyspace is deleted and created again. Indexes can then repeat, but serial numbers do not: they continue
-    /// above all earlier ones, from a multiple of 10^13.
+    /// The serial number is the entry's index plus a base, which is 0 at first. Indexes can repeat after a forced
+    /// recovery, after a restore from a backup, or when a keyspace is deleted and created again. In these cases the
+    /// base rises to a higher multiple of 10^13, so that serial numbers keep growing.
     #[must_use]
     pub fn serial(&self) -> u64 {
         self.scope.serial_base + self.scope.index.number()
     }
 
-    /// Returns the cluster version (the *rules*) that is in force in the group.
+    /// Returns the cluster version that the group uses. Margay calls a cluster version *rules*. It is separate from the
+    /// version of the state machine.
     #[must_use]
     pub fn rules(&self) -> Rules {
         self.scope.rules
     }
 
-    /// Returns the log time (the group's replicated clock) of the entry that is being applied. Commands can use it to
-    /// decide what has expired. Queries cannot: see [`View::time`].
+    /// Returns the log time (the group's replicated clock) of the entry that is being applied. Use it to decide what
+    /// has expired. The time that a query sees is not suitable for that: see [`View::time`].
     #[must_use]
     pub fn time(&self) -> LogTime {
         self.scope.time
     }
 
-    /// Returns the version of the state machine that is in force. The machine must apply this entry exactly as that
-    /// version does.
+    /// Returns the version of the state machine that the group uses, which can be older than the binary's newest
+    /// version. The machine must apply this entry exactly as the returned version does.
     #[must_use]
     pub fn version(&self) -> u32 {
         self.scope.version
@@ -149,8 +150,8 @@ impl<'a, M> Context<'a, M> {
         self.scope.sessions.find(session).is_some()
     }
 
-    /// Returns whether the group supports events and timers. A cluster that was upgraded from a release without them
-    /// supports them after `margay upgrade finalize`.
+    /// Returns whether the group supports both events and timers. If the cluster was upgraded from a release that lacks
+    /// these features, this is false until `margay upgrade finalize`.
     #[must_use]
     pub fn has_events(&self) -> bool {
         self.scope.rules >= Rules::EVENTS
@@ -178,20 +179,20 @@ impl<'a, M> Context<'a, M> {
         self.scope.cancel(key)
     }
 
-    /// Returns, in `on_timer`, the number of deadlines that this call covers. The number is above 1 if a repeating
-    /// timer has missed periods. Returns 0 in other callbacks.
+    /// In `on_timer`, returns how many of the timer's deadlines have passed since it was set or last fired. The number
+    /// is 1, unless a repeating timer has missed periods. Returns 0 in other callbacks.
     #[must_use]
     pub fn periods(&self) -> u64 {
         self.scope.periods
     }
 
     /// Asks to split a long callback into steps, so that heartbeats and other groups are not held up. If this returns
-    /// true, save your progress in the machine and return at once, with any output. The same command or timer is then
-    /// called again, for the same entry.
+    /// true, save your progress in the machine and return at once, with any output. Margay then repeats the callback
+    /// with the same command or timer, for the same entry.
     ///
-    /// Until a call returns without pausing, the group applies no other entry, answers no query and takes no
-    /// checkpoint, and its log time stands still. So the saved progress need not go into checkpoints. Each of the calls
-    /// draws the same random numbers.
+    /// Until a step returns without pausing, the group applies no other entry, answers no query and takes no
+    /// checkpoint. The saved progress therefore need not go into checkpoints. All steps see the same log time and draw
+    /// the same random numbers.
     ///
     /// `on_session` cannot pause, and neither can a machine that has an `ApplyKept` command. In these cases the method
     /// returns false, and the callback must continue its work.

@@ -23,8 +23,8 @@ pub struct Fullness {
     /// How full the state is, as a fraction of the limit that it is closest to. 1 means that the limit is reached.
     /// `None` if the machine has no limit.
     pub ratio: Option<f64>,
-    /// The memory that the machine's timers may need at once. Unlike a command, a timer cannot be refused, so the node
-    /// keeps this amount free.
+    /// The memory, in bytes, that the machine's timer callbacks may suddenly need. The node keeps this amount free,
+    /// because it can refuse a command but not a timer. `None` if the machine never needs a reserve.
     pub reserve_bytes: Option<u64>,
 }
 
@@ -39,8 +39,8 @@ impl Fullness {
         }
     }
 
-    /// Sets [`Self::reserve_bytes`]. Call this even while the reserve is zero, so that the node keeps polling the
-    /// machine for it.
+    /// Sets [`Self::reserve_bytes`]. If the machine may need a reserve later, call this even while `bytes` is zero. The
+    /// node then keeps polling the machine for its reserve.
     #[must_use]
     pub const fn reserving(self, bytes: u64) -> Self {
         Self {
@@ -49,7 +49,8 @@ impl Fullness {
         }
     }
 
-    /// Adds a limit and its current usage, in any unit. With several limits, `ratio` is the highest of their ratios.
+    /// Adds a limit, of which the amount `used` is taken. Both numbers must have the same unit. With several limits,
+    /// `ratio` is the highest `used / limit` among them.
     #[must_use]
     pub fn limited(self, used: u64, limit: u64) -> Self {
         let ratio = match limit {
@@ -68,16 +69,17 @@ impl Fullness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Shortage {
-    /// The approximate size of the largest residual (the state that a machine writes into a checkpoint) that still
-    /// fits. With a larger residual, no checkpoint could be taken to free space.
+    /// The approximate size of the largest residual that still fits on disk. The *residual* is the state that a machine
+    /// writes into a checkpoint. If it grew larger, no checkpoint could be taken to free space.
     pub residual_bytes_max: u64,
-    /// Whether memory is critically low. The machine should then refuse even a deletion that allocates memory, unless
-    /// it has no other way to free memory.
+    /// Whether memory is critically low. Even a deletion can allocate memory. The machine should then refuse such a
+    /// deletion, unless it has no other way to free memory.
     pub is_memory_tight: bool,
 }
 
 impl Shortage {
-    /// Describes a shortage in which a residual of this size still fits, and memory is not tight.
+    /// Describes a shortage in which a residual of `residual_bytes_max` bytes still fits, and memory is not critically
+    /// low.
     #[must_use]
     pub const fn new(residual_bytes_max: u64) -> Self {
         Self {

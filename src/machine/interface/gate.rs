@@ -1,10 +1,11 @@
-//! Validates the bytes of a client's command before the leader appends it, and those of a query before it is answered.
+//! Validates the bytes of a client's command before the leader appends it, and the bytes of a query before it is
+//! answered.
 //!
 //! Ordinary decoding does not catch three problems:
 //!
 //! * A deeply nested value of a recursive type could overflow the stack.
-//! * A type with a *flaw*, such as a serde attribute that the encoding cannot represent, could decode as a different
-//!   value than the client meant.
+//! * A type may have a *flaw*, such as a serde attribute that the encoding cannot represent. Its bytes could then
+//!   decode as a different value than the client meant.
 //! * During an upgrade, a command could contain a new enum variant that replicas with an older binary cannot decode.
 
 use crate::encoding::codec::{Decode, Encode, trace_of};
@@ -13,13 +14,13 @@ use crate::types::shape::Role;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// [`vet`], instantiated for the type of one operation.
+/// The validation function [`vet`], instantiated for the type of one command or query.
 pub(crate) type VetFn = fn(&[u8], &Gate, &[(String, usize)]) -> bool;
 
 /// Records which checks the type of one operation (a command or a query) needs before its bytes are decoded.
 #[derive(Debug)]
 pub struct Gate {
-    /// The operation that this gate is for.
+    /// Identifies the command or query that this gate is for.
     pub(crate) role: Role,
     pub(crate) vet: VetFn,
     /// Whether the type is recursive, or could not be inspected completely.
@@ -28,18 +29,19 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Returns whether every operation of this type must be checked, even if there are no new variants.
+    /// Returns whether the type always needs validation. Other types need it only while an upgrade has added enum
+    /// variants.
     pub(crate) const fn is_risky(&self) -> bool {
         self.may_recurse || self.is_flawed
     }
 }
 
-/// Returns whether the bytes of an operation pass the checks that `gate` requires:
+/// Validates the bytes of a command or a query. Returns whether they pass these checks:
 ///
-/// * The value is not nested too deeply.
-/// * If its type is flawed, the value encodes back to the bytes that the client sent.
-/// * The value contains no new enum variant. Each element of `new_variants` is the name of an enum and the index of its
-///   first new variant.
+/// * If the type may be recursive, the value is not nested too deeply.
+/// * If the type is flawed, the value encodes back to the bytes that the client sent, in any order.
+/// * The value contains no enum variant that an upgrade has added. Each element of `new_variants` is the name of an
+///   enum and the index of its first added variant.
 pub fn vet<'a, T: Encode + Decode<'a>>(
     bytes: &'a [u8],
     gate: &Gate,

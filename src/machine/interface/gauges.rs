@@ -3,8 +3,10 @@
 use alloc::vec::Vec;
 use margay_types::LogTime;
 
-/// The maximum number of gauges of one keyspace. Gauges with further names are ignored. Test:
-/// `a_machine_has_only_so_many_gauges`.
+/// The maximum number of gauges in one set, and thus of one keyspace. Once a set is full, gauges with new names are
+/// ignored.
+///
+/// Test: `a_machine_has_only_so_many_gauges`.
 pub const GAUGES_MAX: usize = 16;
 
 /// Collects the gauges of a machine: see [`Machine::gauges`](crate::Machine::gauges). Each becomes a series of the
@@ -33,12 +35,13 @@ pub struct Gauge {
     pub name: &'static str,
     /// The value of the gauge.
     pub value: f64,
-    /// Whether the values of several groups are summed. Otherwise their maximum is reported.
+    /// Whether values that are reported under this name are summed, within a Raft group and across groups. Otherwise
+    /// their maximum is kept.
     pub is_sum: bool,
 }
 
 impl Gauges {
-    /// Creates an empty set of gauges. `age` measures up to the log time `now`.
+    /// Creates an empty set of gauges. `now` is the current log time (the group's replicated clock), which `age` uses.
     #[must_use]
     pub const fn at(now: LogTime) -> Self {
         Self {
@@ -65,8 +68,8 @@ impl Gauges {
         });
     }
 
-    /// Reports the seconds that have passed since the log time `since`, for a gauge that keeps the maximum of its
-    /// values. The age grows even while no entries are written.
+    /// Reports the seconds from the log time `since` until now, for a gauge that keeps the maximum of its values. The
+    /// age grows even while no log entries are written.
     pub fn age(&mut self, name: &'static str, since: LogTime) {
         self.max(
             name,
@@ -84,6 +87,7 @@ impl Gauges {
         self.all.iter()
     }
 
+    /// Combines `gauge` with the gauge of the same name. If the name is new, adds the gauge unless the set is full.
     fn put(&mut self, gauge: Gauge) {
         let has_capacity = self.all.len() < GAUGES_MAX;
         match self.all.iter_mut().find(|it| it.name == gauge.name) {

@@ -1,9 +1,12 @@
 //! Inspects all types that a state machine encodes, to find their shape and their flaws.
 //!
-//! The *shape* is the structure of the types. A group stores it, so that a binary with incompatible types can be
-//! detected. A *flaw* is something that the encoding cannot represent, such as `serde(flatten)`. The compiler catches
-//! neither problem. So the inspector builds sample values of each type, encodes them, and checks that they decode
-//! again.
+//! The *shape* is the structure of the types. A Raft group stores it, so that a binary with incompatible types can be
+//! detected. A *flaw* is something that the encoding cannot represent, such as `serde(flatten)`. The compiler detects
+//! neither incompatible types nor flaws. So the inspector builds sample values of each type, encodes them, and checks
+//! that they decode again.
+//!
+//! A *root type* is a type that the machine uses directly. Its `Role` says for what: a command, an output, the state,
+//! and so on.
 
 use crate::encoding::codec::{Decode, Encode, trace_of};
 use crate::encoding::pieces::{Arena, Sink};
@@ -25,17 +28,17 @@ pub(crate) struct Findings {
     pub(crate) shape: Shape,
     pub(crate) flaws: Vec<Flaw>,
     pub(crate) gates: Vec<Gate>,
-    /// The first version of the machine that writes its checkpointed state with the current type.
+    /// The first version of the machine that writes its checkpointed state in the current format.
     pub(crate) state_since: u32,
 }
 
 /// Collects the shape and the flaws of a machine's types. The code that `operations!` generates calls it for each type.
 pub struct Inspector<'a> {
     guard: Guard,
-    /// The next free link of the arena, which stores the bytes that decoded samples borrow.
+    /// The unused end of the arena. The arena is a linked list of buffers, from which decoded samples borrow.
     arena: &'a Arena,
     sampler: Sampler,
-    /// The role of each inspected type, with the index of its node in the shape if it has one.
+    /// The role of each root type, with the index of the type's node in the shape, if it has a node.
     roots: Vec<(Role, Option<usize>)>,
     flaws: Vec<Flaw>,
     gates: Vec<Gate>,
@@ -68,10 +71,12 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    /// Inspects the type of a command or a query, and records in a `Gate` which checks its requests need.
+    /// Inspects the type of a command or a query. Also records a `Gate`, which says how the bytes of its requests must
+    /// be validated. `vet` is the function that validates them.
     pub fn operation<T: Encode + Decode<'a>>(&mut self, role: Role, vet: VetFn) {
         let flaws_before = self.flaws.len();
         let may_recurse = self.value::<T>(role);
+        // A collection with an unspecified order does not make a request need validation.
         let is_flawed = self.flaws[flaws_before..]
             .iter()
             .any(|it| it.cause != FlawCause::Unordered);
@@ -94,13 +99,14 @@ impl<'a> Inspector<'a> {
     }
 
     /// Inspects the type of the residual (the state that goes into a checkpoint). For each supported version with an
-    /// older format, also checks that `restore_old` reads what `write_old` writes.
+    /// older format, also checks that `restore_old` can read the output of `write_old`.
     pub fn residual<M: Residual>(&mut self) {
         self.value::<M::Frozen>(Role::State);
         self.state_since = M::FROZEN_SINCE;
         for version in (M::VERSION_OLDEST..M::FROZEN_SINCE).rev() {
             let (mut old, mut is_read) = (OldState::default(), true);
-            // A panic reports no flaw. The machine may simply be unable to start with its default options.
+            // The guard catches panics. A panic is not a flaw, because the machine may simply be unable to start with
+            // its default options.
             let _ = (self.guard)(&mut || {
                 M::write_old(version, &M::new(M::Options::default()).freeze(), &mut old);
                 is_read = M::restore_old(version, M::Options::default(), &old.bytes).is_ok();
@@ -118,8 +124,11 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    /// Samples each variant of each type that occurs within one root type. Returns whether the root type may be
-    /// recursive, which is also assumed if a variant could not be sampled completely.
+    /// Samples each variant of each type that occurs within one root type. `sample` builds and checks one value of the
+    /// root type.
+    ///
+    /// Returns whether the root type may be recursive. If a variant could not be sampled completely, the result is
+    /// `true` to be safe.
     fn explore(
         &mut self,
         role: Role,
@@ -152,9 +161,12 @@ impl<'a> Inspector<'a> {
         exploration.is_recursive || !is_complete
     }
 
-    /// Samples the variant that `route` leads to, first with empty values and then with non-empty ones. Some serde
-    /// attributes take effect only for empty values, and some types reject empty values. A failed attempt is repeated
-    /// as long as the sampler has another choice to try.
+    /// Samples one variant of a type within the root type. `route` is the path to that variant, as alternating indexes
+    /// of variants and fields.
+    ///
+    /// The variant is sampled first with empty values and then with non-empty ones. Some serde attributes take effect
+    /// only for empty values, and some types reject empty values. If no value can be built, the attempt is repeated as
+    /// long as the sampler has other input to try.
     fn sample_variant(
         &mut self,
         route: &[usize],
@@ -173,6 +185,7 @@ impl<'a> Inspector<'a> {
         }
     }
 
+    /// Encodes a sample, decodes it and encodes it again. Records a flaw if this round trip fails or changes the bytes.
     fn write_and_read<T: Encode + Decode<'a>>(&mut self, value: &T) {
         let trace = match trace_of(value) {
             Ok(trace) => trace,
@@ -191,11 +204,11 @@ impl<'a> Inspector<'a> {
         self.diagnose_round_trip(&trace, is_read && first == second, type_name::<T>());
     }
 
-    /// Explains why the last sample did not survive encoding and decoding, if it did not. Compares the enum variants
-    /// and fields that the sample was built with to those that it wrote, and records the likely cause as a flaw, unless
-    /// a flaw is already known.
+    /// Records the names of the enum variants that the last sample wrote as expected. `trace` lists the enums and
+    /// structs that it wrote.
     ///
-    /// In any case, also records the names of the variants that match.
+    /// If the sample failed its round trip, also records the likely cause as a flaw, unless a known flaw explains the
+    /// failure. The cause is found by comparing `trace` with the variants and fields that the sample was built from.
     fn diagnose_round_trip(&mut self, trace: &Trace, is_read_back: bool, root: &'static str) {
         let sampler = &mut self.sampler;
         let agreeing = sampler
@@ -214,6 +227,7 @@ impl<'a> Inspector<'a> {
         if is_read_back || is_explained {
             return;
         }
+        // If a variant was written under another index than it was built from, serde skips a variant of its enum.
         let shifted = sampler
             .enums()
             .zip(&trace.enums)
@@ -221,6 +235,7 @@ impl<'a> Inspector<'a> {
             .filter(|(made, written)| made.0 == written.0);
         let shifted = shifted
             .map(|(_, (name, _, before))| Flaw::new(name, FlawCause::SkippedVariant { before }));
+        // If a struct was written with another number of fields than it was built from, serde skips a field.
         let has_fields = |(name, count): &&(&str, usize)| {
             let nodes = sampler
                 .exploration
@@ -245,6 +260,7 @@ impl<'a> Inspector<'a> {
     }
 }
 
+/// A sink that collects the output of `write_old`.
 #[derive(Default)]
 struct OldState {
     bytes: Vec<u8>,
@@ -262,8 +278,10 @@ impl Sink for OldState {
     }
 }
 
-/// Stands for a type that is decoded, and that may or may not implement `Encode`, for autoref specialization. The call
-/// `(&Read::<T>(..)).inspect(..)` resolves to `AndWritten` if `T` implements `Encode`, and to `OnlyRead` otherwise.
+/// A marker for a decodable type `T`, which selects how `T` is inspected.
+///
+/// This uses autoref specialization. The call `(&Read::<T>(..)).inspect(..)` resolves to `AndWritten` if `T` also
+/// implements `Encode`, and to `OnlyRead` otherwise.
 pub struct Read<T>(pub PhantomData<T>);
 
 /// The inspection of a type that can be both decoded and encoded.

@@ -71,45 +71,53 @@ pub const OUTPUT_BYTES_CEILING: usize = 64 << 10;
 /// }
 /// ```
 ///
-/// A machine must be deterministic: its state may depend only on its commands and their log time. So it must not use
-/// any clock except `commit.time`, any random numbers except [`Context::random`], the iteration order of a hash map, or
-/// I/O. It must also be quick, because it runs on the thread of its shard, which it shares with other groups.
+/// A machine must be deterministic: its state may depend only on the entries of its log. So it must not use any of
+/// these:
+///
+/// * a clock other than the log time, as in `commit.time`;
+/// * random numbers other than those of [`Context::random`];
+/// * the iteration order of a hash map;
+/// * I/O.
+///
+/// A machine must also be quick, because it shares its thread with other groups.
 ///
 /// *Log time* is the group's replicated clock. It stops while the group has no leader, so a timeout of ten seconds does
-/// not expire during an outage. Queries see only the time of the last entry, which can be old, so decide in commands
-/// what has expired.
+/// not expire during an outage. Queries see only the time of the last entry, which can be old. So check for expiry in
+/// commands, and not in queries.
 ///
-/// Margay detects diverged replicas by comparing the outputs of their commands. A command without an output hides a
-/// difference until another command reveals it. So return something that depends on the state, such as a count.
+/// Margay detects diverged replicas by comparing the outputs of their commands. If a command has no output, a
+/// divergence stays hidden until a later command reveals it. So return something that depends on the state, such as a
+/// count.
 pub trait Machine: Sized + 'static {
-    /// The options of a keyspace, which is a named set of groups that run this machine. They are chosen when the
-    /// keyspace is created, and are replicated. If none are given, the default applies.
+    /// The machine's configuration. Each *keyspace* (a named set of groups that run this machine) has its own options.
+    /// They are chosen when the keyspace is created, and are replicated. If none are given, the default applies.
     type Options: DecodeOwned + Default;
     /// The events that the machine sends to sessions; `Never` if there are none.
     type Event: Encode + DecodeOwned;
-    /// The name by which clients recognize the machine. A client refuses a keyspace that runs a different machine,
-    /// because its commands could decode as something else there. Use the name under which the server registers the
-    /// machine.
+    /// The name by which clients recognize the machine. Use the name under which the server registers the machine. A
+    /// client refuses to use a keyspace that runs a different machine, because that machine could misinterpret the
+    /// client's commands.
     const NAME: Option<&'static str> = None;
     /// The newest version of the machine. Increase it with every change that would affect the result of old entries:
     /// the effect of an operation, a limit, or the default of an option.
     ///
-    /// The version that a group uses is said to be *in force*. It stays in force until an operator raises it. A binary
-    /// that does not support the version in force refuses to run the group.
+    /// The version that a group uses is said to be *in force*. It stays in force until an operator *raises* (upgrades)
+    /// it. A binary that does not support the version in force refuses to run the group.
     ///
-    /// Even a new version must not change the fields of a published command, query or output: old clients and log
+    /// Even a new version must not change the fields of a released command, query or output: old clients and log
     /// entries still use them. Add a new operation instead.
     const VERSION: u32 = 1;
     /// The oldest version whose behaviour this type still implements: see [`Context::version`]. If it is below
     /// [`Self::VERSION`], the nodes of a cluster can get the new binary one by one.
     const VERSION_OLDEST: u32 = Self::VERSION;
-    /// The versions that added no command.
+    /// The versions of the machine that added no new command.
     ///
-    /// During a rolling upgrade, new groups must begin with an older version, so Margay must know which commands that
-    /// version had. It knows this only if each later version is in this list, or is the [`Apply::SINCE`] of a command.
+    /// During a rolling upgrade, a new group must start at an older version, so Margay must know which commands that
+    /// version had. To make this known, account for each later version: either list it here, or name it in the
+    /// [`Apply::SINCE`] of a command that it added.
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[];
-    /// The longest time, in milliseconds, for which the answer to a command of the consistency level `Linearizable`
-    /// waits until clients have received the command's events.
+    /// The maximum time, in milliseconds, for which an answer is held back for events. At the consistency level
+    /// `Linearizable`, the answer to a command waits until clients have received the events that the command published.
     const EVENT_WAIT_MS_MAX: u32 = 5_000;
     /// Whether clients may send commands without a session ("loose" commands, of the consistency level `None`). Set
     /// this only if no command relies on [`Commit::session`].
@@ -117,15 +125,16 @@ pub trait Machine: Sized + 'static {
     /// The ids of the commands that a client with the role `read` may send, such as a command that subscribes to
     /// events. These commands must change nothing that other clients can see. Changing this list needs no new version.
     const COMMANDS_FOR_READERS: &'static [u16] = &[];
-    /// The ids of the commands that acquire something, such as a lock, and hold it until their session ends. Callers of
-    /// the JSON gateway share a session unless they use a WebSocket, so the gateway warns of these commands or refuses
-    /// them. Changing this list needs no new version.
+    /// The ids of the commands that acquire something, such as a lock, and hold it until their session ends. The JSON
+    /// gateway warns of these commands or refuses them, because its callers share a session unless they use a
+    /// WebSocket. Changing this list needs no new version.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[];
 
     /// Decodes the options that an older version wrote. Implement it when the type of the options has changed.
     ///
-    /// The options must then implement `Serialize`, so that they can be stored in the new format when the version is
-    /// raised. Otherwise the old bytes stay, and the new version decodes them as if they had its own format.
+    /// In that case, also implement `Serialize` for the options, so that they are stored in the new format when the
+    /// version is raised. Without `Serialize` the old bytes stay, and the new version wrongly decodes them in the new
+    /// format.
     ///
     /// # Errors
     /// Fails if the bytes are not valid options of that version.
@@ -153,20 +162,22 @@ pub trait Machine: Sized + 'static {
         let _ = (key, context);
     }
 
-    /// Called when the group is upgraded to a later version of the machine, if the machine has kept commands. That
-    /// version can be below [`Machine::VERSION`]. `options` are the options from then on.
+    /// Called when the group is upgraded to a later version of the machine, which need not be the newest. `options` are
+    /// the options to use from then on.
     ///
-    /// Other machines are recreated, by [`Residual::raise`] if they have a residual. A machine with kept commands stays
-    /// in place, so that it retains its `Kept` handles.
+    /// This is called only if the machine has kept commands (see `ApplyKept`). Such a machine stays in place, so that
+    /// it retains its `Kept` handles. Other machines are recreated instead, by [`Residual::raise`] if they have a
+    /// residual.
     fn on_raise(&mut self, options: Self::Options) {
         let _ = options;
     }
 
-    /// Decides whether `margay keyspace alter` may replace the options `old` with `new`. By default it may not.
+    /// Decides whether `margay keyspace alter` may replace the options `old` with `new`. The default refuses every
+    /// change.
     ///
-    /// If the change is allowed, the machine is restored from its residual with the new options, at the same index on
-    /// all replicas. So it must cope with a new limit that is below its current usage. A machine with kept commands
-    /// gets a call of [`Self::on_alter`] instead.
+    /// If the change is allowed, each replica restores the machine from its residual with the new options, at the same
+    /// log index. A machine with kept commands gets a call of [`Self::on_alter`] instead. In both cases, the machine
+    /// must cope with a new limit that is below its current usage.
     ///
     /// # Errors
     /// Returns the reason for a refusal, which is shown to the operator.
@@ -175,22 +186,23 @@ pub trait Machine: Sized + 'static {
         Err("the machine does not let its options change")
     }
 
-    /// Called with the new options after `margay keyspace alter`, if the machine has kept commands. Such a machine
-    /// cannot be restored from its residual alone. The behaviour of `reinstate` must not depend on options that can
-    /// change.
+    /// Called with the new options after `margay keyspace alter`, if the machine has kept commands. Such a machine is
+    /// changed in place, because its residual alone is not enough to recreate it.
+    ///
+    /// The behaviour of `ApplyKept::reinstate` must not depend on options that can change.
     fn on_alter(&mut self, options: Self::Options) {
         let _ = options;
     }
 
     /// Adds state to a hash that tests and the simulator compare. The hash always covers the residual. Implement this
-    /// for state that is restored but is not part of the residual.
+    /// for other state that survives a restart, such as the state that is rebuilt from kept commands.
     fn digest(&self, digest: &mut Digest) {
         let _ = digest;
     }
 
-    /// Lets the machine preview some commands before it applies them. A command on a large state spends most of its
-    /// time on cache misses. [`Map::prefetch`](crate::shared::Map::prefetch) lets the cache misses of all these
-    /// commands overlap.
+    /// Lets the machine preview the next commands, so that it can prefetch their data. A command on a large state
+    /// spends most of its time on cache misses. With [`Map::prefetch`](crate::shared::Map::prefetch), the cache misses
+    /// of several commands overlap.
     ///
     /// The call is only a hint: replicas see different commands here, and some of the commands are never applied. So
     /// the method must have no effect on the state, and changing it needs no new version. A panic in it does not stop
@@ -199,9 +211,11 @@ pub trait Machine: Sized + 'static {
         let _ = upcoming;
     }
 
-    /// Returns the size of the state and how close it is to its limits. Margay uses the result for the metrics and the
-    /// health of the keyspace, and to plan checkpoints and memory. Any replica may call this many times a second, so it
-    /// must be quick. It has no effect on the state, so changing it needs no new version.
+    /// Returns the size of the state and how close it is to its limits. Margay reports the result in the keyspace's
+    /// metrics and health, and uses it to plan checkpoints and memory.
+    ///
+    /// Any replica may call this many times a second, so it must be quick. It has no effect on the state, so changing
+    /// it needs no new version.
     fn fullness(&self) -> Option<Fullness> {
         None
     }
@@ -209,8 +223,9 @@ pub trait Machine: Sized + 'static {
     /// Returns a command that frees disk space or memory, if the machine holds data that it can do without, such as a
     /// history. Return `None` when nothing is left to free.
     ///
-    /// While disks or memory stay full, the leader submits the command at most every two seconds, with no
-    /// [`Commit::session`], and lets timers fire. Changing this method needs no new version.
+    /// While disks or memory stay full, the leader submits the command at most every two seconds. The command has no
+    /// [`Commit::session`]. The leader also lets a limited number of timers fire, so timers can finish the deletion.
+    /// Changing this method needs no new version.
     fn cleanup(&self) -> Option<Cleanup<Self>> {
         None
     }
@@ -297,21 +312,22 @@ pub trait Apply<C>: Machine {
     /// The first version of the machine that has this command. While an older version is in force, leaders refuse the
     /// command, because a replica with an older binary would stop at it.
     const SINCE: u32 = 1;
-    /// Whether the command can make the state larger. A command that cannot, such as a deletion, is still accepted when
-    /// disks or memory are almost full. Only leaders use this value, so changing it needs no new version.
+    /// Whether the command can make the state larger. Set it to `false` for a command such as a deletion, so that the
+    /// command is still accepted when disks or memory are almost full. Only leaders use this value, so changing it
+    /// needs no new version.
     const GROWS_STATE: bool = true;
 
     /// Returns whether this particular command must be refused while disks or memory are almost full. The default is
-    /// `GROWS_STATE`. Implement it if the decision depends on the command or the state, as for a transaction that may
-    /// consist only of deletions. Changing it needs no new version.
+    /// `GROWS_STATE`. Implement it if the decision depends on the command or the state. For example, a transaction that
+    /// only deletes could be accepted. Changing this method needs no new version.
     fn needs_room(&self, command: &C, shortage: Shortage) -> bool {
         let _ = (command, shortage);
         Self::GROWS_STATE
     }
 
-    /// Estimates the memory that applying this command would take. Implement it if that is far more than the size of
-    /// the command, as when a command deletes many keys and a history records each deletion. Leaders then admit only as
-    /// many such commands at once as fit into their memory.
+    /// Estimates the memory, in bytes, that applying this command would take. Implement it if that is far more than the
+    /// size of the command. For example, a short command may delete many keys, and a history may record each deletion.
+    /// Leaders use the estimate to admit only as many commands at once as fit into their memory.
     ///
     /// The method is called for each command, so it must be quick. Changing it needs no new version.
     fn growth_bytes(&self, command: &C) -> usize {
@@ -405,7 +421,7 @@ pub trait ApplyKept<C>: Machine {
     /// Restores the effects of a command whose entry is still kept, while the machine is being rebuilt.
     ///
     /// Do not check the command's conditions again: the entry would not be kept if `apply` had rejected it. The method
-    /// must keep each of [`Live::parts`], and must not release anything.
+    /// must create a `Kept` for each part in [`Live::parts`], and must not drop any `Kept`.
     fn reinstate(&mut self, live: Live<'_, C>, keep: Keep<'_>);
 }
 
@@ -448,7 +464,7 @@ pub trait ApplyKept<C>: Machine {
 /// ```
 pub trait Answer<Q>: Machine {
     /// The answer for the client. It must fit into one network frame, which holds slightly more than 1 MiB. A larger
-    /// answer is replaced by an error that says so: return large collections in pages.
+    /// answer is replaced by an error, so return large collections in pages.
     type Output<'a>: Encode;
 
     /// Answers the query without changing the state.
@@ -497,9 +513,11 @@ pub trait Answer<Q>: Machine {
 pub trait Residual: Machine {
     /// A snapshot of the state at one index. It is encoded later, possibly by another thread.
     type Frozen: Encode + DecodeOwned + Send + 'static;
-    /// The first version of the machine that encodes [`Self::Frozen`] in the same way as this version. Lower it if a
-    /// new version does not change the format of the state. That avoids [`Self::restore_old`], which needs all bytes of
-    /// a state in memory at once.
+    /// The first version of the machine that encodes [`Self::Frozen`] in the current format. The default assumes that
+    /// the newest version changed the format. If it did not, set this to the version that did.
+    ///
+    /// Checkpoints from this version on are decoded directly. Older ones may need [`Self::restore_old`], which holds
+    /// all their bytes in memory at once.
     const FROZEN_SINCE: u32 = Self::VERSION;
 
     /// Takes a snapshot of the state. This should take constant time, so keep large collections in a `shared::Map`.
@@ -525,8 +543,10 @@ pub trait Residual: Machine {
     }
 
     /// Decodes the state of an older version piece by piece, as an alternative to [`Self::restore_old`]. Implement it
-    /// if the state may be large, so that its bytes are never in memory all at once. `None` means that the method has
-    /// read nothing, which is the default.
+    /// if the state may be large, so that its bytes are never in memory all at once.
+    ///
+    /// Returns `None`, without reading from `bytes`, if it does not handle this version. The default always returns
+    /// `None`.
     fn read_old(version: u32, bytes: &mut Stream) -> Option<Result<Self::Frozen, DecodeError>> {
         let _ = (version, bytes);
         None
@@ -540,9 +560,8 @@ pub trait Residual: Machine {
         frozen.encode_to(sink);
     }
 
-    /// Called when the group is upgraded to a later version of the machine, which can be below [`Machine::VERSION`].
-    /// Returns the machine to continue with, which uses `options` from then on. The default freezes the machine and
-    /// restores it.
+    /// Called when the group is upgraded to a later version of the machine, which need not be the newest. Returns the
+    /// machine to continue with, which uses `options` from then on. The default freezes the machine and restores it.
     ///
     /// A machine with kept commands gets a call of `Machine::on_raise` instead.
     #[must_use]

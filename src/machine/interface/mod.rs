@@ -1,5 +1,5 @@
-//! The interface that the author of a state machine implements and uses: the traits, the macro `operations!` that lists
-//! the commands and queries, and the context that each callback receives.
+//! The interface for the author of a state machine. It consists of the traits to implement, the macro `operations!`
+//! that lists the commands and queries, and the context that callbacks receive.
 
 pub(crate) mod callback_scope;
 pub(crate) mod context;

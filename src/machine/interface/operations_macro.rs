@@ -1,13 +1,20 @@
 //! The macro `operations!`, which assigns ids to the commands and queries of a state machine.
 //!
-//! Three pieces of code must agree on which id belongs to which type: the dispatch that applies commands and answers
-//! queries, the check before a command is appended, and the traits `Command` and `Query` that clients use. The macro
-//! generates all three from one list, so that they cannot disagree.
+//! Three pieces of code must agree on which id belongs to which type:
+//!
+//! * the dispatch that applies commands and answers queries;
+//! * the check of a command before it is appended to the log;
+//! * the traits `Command` and `Query`, which clients use.
+//!
+//! The macro generates all three from one list, so that they cannot disagree.
+//!
+//! The *residual* is the state that a machine writes into a checkpoint. A *kept* command is one whose log entry may
+//! stay on disk as part of the state.
 
 /// Lists the commands and queries of a state machine, with their ids. The ids are used on the wire and in the log, so
 /// they must never change.
 ///
-/// The fields of published commands, queries and outputs must never change either: do not add, remove or reorder them,
+/// The fields of released commands, queries and outputs must never change either: do not add, remove or reorder them,
 /// or change their types. Old clients still send the old fields, and old log entries are still read. Instead, add an
 /// operation with a new id, and keep the old one.
 ///
@@ -24,6 +31,9 @@
 /// ```
 #[macro_export]
 macro_rules! operations {
+    // The public entry point is the last rule. It starts `@collect`, which parses the list one line at a time and then
+    // calls `@emit`. `$by` is the crate of the `described by` line, and `$listed` holds the operations parsed so far.
+    // `$read` is the type after `=>`, which clients decode.
     (@collect [] $machine:tt $listed:tt described by $($by:ident)::+; $($rest:tt)*) => {
         $crate::operations!(@collect [$($by)::+] $machine $listed $($rest)*);
     };
@@ -52,6 +62,8 @@ macro_rules! operations {
             @collect $by [$machine] [$($listed)* query $id [$operation] [$read]] $($rest)*
         );
     };
+    // Generates the trait implementations. `$retention` is `residual` or `stateless`, and `$kind` is `command`, `kept`
+    // or `query`.
     (@emit $retention:ident $by:tt [$machine:ty]
         [$($kind:ident $id:literal [$operation:ty] [$($read:ty)?])*]) => {
         $( $crate::operations!(@marker $kind $id $machine, $operation $(, $read)?); )*
@@ -201,6 +213,7 @@ macro_rules! operations {
             $($by)+::describe!($($all)*)
         }
     };
+    // `@inspect` passes the types of one operation to the inspector, which checks that they can be encoded.
     (@inspect query $id:literal $operation:ty, $inspector:ident) => {
         $crate::operations!(@vetted $operation, $crate::Role::Query($id), $inspector);
         $crate::operations!(
@@ -212,11 +225,13 @@ macro_rules! operations {
         $crate::operations!(@vetted $operation, $crate::Role::Command($id), $inspector);
         $inspector.value::<<$operation as $crate::Command<Self>>::Output>($crate::Role::Output($id));
     };
+    // Inspects the type of a request, and registers `vet` as the function that validates its bytes.
     (@vetted $operation:ty, $role:expr, $inspector:ident) => {
         $inspector.operation::<$operation>($role, |bytes, gate, new_variants| {
             $crate::macros::vet::<$operation>(bytes, gate, new_variants)
         });
     };
+    // Inspects a type that is decoded, and that may or may not implement `Encode`.
     (@read $type:ty, $role:expr, $inspector:ident) => {{
         #[allow(unused_imports, reason = "one of the two, by the type")]
         use $crate::macros::{AndWritten, OnlyRead};
@@ -224,16 +239,19 @@ macro_rules! operations {
     }};
     (@state residual $inspector:ident) => { $inspector.residual::<Self>() };
     (@state stateless $inspector:ident) => {};
+    // The kind of an operation, for the check that ids are unique. Kept and other commands count as one kind.
     (@letter query) => { b'q' };
     (@letter $command:ident) => { b'c' };
     (@keeps kept) => { true };
     (@keeps $other:ident) => { false };
+    // `@marker` implements the trait `Command` or `Query` for the type of one operation.
     (@marker command $id:literal $machine:ty, $operation:ty) => {
         $crate::operations!(@command Apply $id $machine, $operation);
     };
     (@marker kept $id:literal $machine:ty, $operation:ty) => {
         $crate::operations!(@command ApplyKept $id $machine, $operation);
     };
+    // Here `$by` is the trait that applies the command: `Apply` or `ApplyKept`.
     (@command $by:ident $id:literal $machine:ty, $operation:ty) => {
         impl $crate::Command<$machine> for $operation {
             const OPERATION: $crate::OperationId = {
@@ -258,6 +276,9 @@ macro_rules! operations {
             type Output<'answer> = <$machine as $crate::Answer<Self>>::Output<'answer>;
         }
     };
+    // The rules from here to `@answer` each generate one operation's share of a method of `Operations`. Most compare
+    // the requested id (`$called`) with `$id`, and return on a match. A rule generates nothing for a kind of operation
+    // that it does not apply to.
     (@apply command $id:literal $operation:ty,
         $self:ident, $call:ident, $context:ident, $out:ident) => {
         if $call.operation.number() == $id {
@@ -267,6 +288,7 @@ macro_rules! operations {
         }
     };
     (@apply $($other:tt)*) => {};
+    // Applies a kept command.
     (@keep kept $id:literal $operation:ty,
         $self:ident, $call:ident, $context:ident, $out:ident) => {
         if $call.0.operation.number() == $id {
@@ -302,6 +324,7 @@ macro_rules! operations {
         }
     };
     (@growth $($other:tt)*) => {};
+    // Returns the maximum size of the command's output.
     (@bound command $id:literal $operation:ty, $called:ident) => {
         if $called.number() == $id {
             return Some($crate::macros::expansion::output_bytes_max::<Self, $operation>());
@@ -335,6 +358,7 @@ macro_rules! operations {
         }
     };
     (@grows query $id:literal $operation:ty, $called:ident) => {};
+    // Returns whether the command must be refused during a shortage of disk space or memory.
     (@needs command $id:literal $operation:ty,
         $self:ident, $called:ident, $bytes:ident, $shortage:ident) => {
         if $called.number() == $id {
@@ -365,6 +389,7 @@ macro_rules! operations {
         }
     };
     (@answer $($other:tt)*) => {};
+    // `@retention` generates the methods that save, restore, upgrade and reconfigure the machine.
     (@retention residual) => {
         fn freeze_state(&self, version: u32) -> $crate::macros::Box<dyn $crate::Frozen> {
             $crate::macros::expansion::freeze_residual(self, version)
@@ -446,6 +471,7 @@ macro_rules! operations {
             })
         }
     };
+    // The public entry point.
     ($machine:ty { $($list:tt)* }) => {
         $crate::operations!(@collect [] [$machine] [] $($list)*);
     };

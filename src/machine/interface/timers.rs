@@ -1,6 +1,7 @@
 //! Stores the timers of a state machine in the order in which they fire: by deadline, and then by order of creation.
+//! Deadlines are in *log time*, the replicated clock of the Raft group.
 //!
-//! The table can be cloned in constant time, so a checkpoint can take a snapshot of it cheaply.
+//! `Timers` can be cloned in constant time, so a checkpoint can take a snapshot of it cheaply.
 
 use crate::shared;
 use margay_types::LogTime;
@@ -36,6 +37,7 @@ impl Timer {
         ]
     }
 
+    /// Creates a timer from the array that `numbers` returns.
     pub(crate) fn of_numbers([kind, number, deadline, period_ns, creation]: [u64; 5]) -> Self {
         Self {
             key: (kind, number),
@@ -86,7 +88,7 @@ impl Timers {
         });
     }
 
-    /// Adds a timer. Neither its key nor its rank may be in use.
+    /// Inserts a timer that already has a creation number. No other timer may have the same key or the same `Rank`.
     pub(crate) fn put(&mut self, timer: Timer) {
         let rank = (timer.deadline, timer.creation);
         self.rank_by_key.insert(timer.key, rank);
@@ -104,9 +106,12 @@ impl Timers {
         rank.is_some_and(|rank| self.by_rank.remove(&rank))
     }
 
-    /// Removes and returns the next timer that is due, with the number of its deadlines that have passed. A repeating
-    /// timer is set again, for the first deadline of its original schedule that lies after `now`.
+    /// Removes and returns the next timer that is due. Also returns how many of its deadlines have passed, which is 1
+    /// unless a repeating timer has missed periods.
+    ///
+    /// A repeating timer is set again without drift: its deadline advances by whole periods until it lies after `now`.
     pub(crate) fn take_due(&mut self, now: LogTime) -> Option<(Timer, u64)> {
+        // A mutant is a deliberate bug that tests switch on. In production, `mutant::is` returns false.
         let now = match mutant::is(Mutant::TimerFiresEarly) {
             true => now.plus_ns(20_000_000),
             false => now,

@@ -7,8 +7,8 @@ use core::fmt;
 use core::marker::PhantomData;
 use margay_types::OperationId;
 
-/// A function that returns the next command at or after a cursor, and moves the cursor past that command. The cursor
-/// starts at 0.
+/// A function that reads upcoming commands from the log. Its argument is a cursor, which starts at 0. Each call returns
+/// the next command and advances the cursor, or returns `None` at the end.
 pub type NextCommand<'a> = &'a dyn Fn(&mut usize) -> Option<CommandView<'a>>;
 
 /// The next commands in the log, at most 16: see [`Machine::look_ahead`](crate::Machine::look_ahead). They are read and
@@ -26,6 +26,8 @@ impl<'a, M> Upcoming<'a, M> {
         }
     }
 
+    /// Decodes the upcoming commands that have the id `operation`, and skips those that fail to decode. Only the next
+    /// `BATCH_KEYS_MAX` commands are examined, the number of keys that one prefetch handles.
     pub(crate) fn decoded<C: Decode<'a>>(
         &self,
         operation: OperationId,

@@ -1,13 +1,14 @@
-//! Describes the log entry of a *kept* command, which may stay on disk as part of a state machine's state.
+//! Describes the log entry of a *kept* command. Such an entry may stay on disk as part of a state machine's state.
 //!
-//! `KeepingEntry` is the form in which the entry is passed to the `Host` that runs the machine. `Live` is the form in
-//! which the machine gets the entry back after it was restored from a checkpoint.
+//! The `Host`, which runs the machine, receives the entry as a `KeepingEntry`. When the machine is rebuilt from a
+//! checkpoint, it receives each entry that is still kept as a `Live`.
 
 use crate::entries::command_header::CommandView;
 use crate::entries::input::InputError;
 use margay_types::{Index, LogTime, SessionId, Term};
 
-/// The log entry of a command that is implemented with [`ApplyKept`](crate::ApplyKept).
+/// The log entry of a kept command, which is a command that is implemented with [`ApplyKept`](crate::ApplyKept). The
+/// machine may keep this entry on disk as part of its state.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct KeepingEntry<'a> {
@@ -20,14 +21,14 @@ pub struct KeepingEntry<'a> {
     /// The checksum of the entry's log record. It distinguishes the entry from other entries that have had the same
     /// index.
     pub checksum: u32,
-    /// The size of the entry's log record.
+    /// The size of the entry's log record, in bytes.
     pub bytes: u32,
     /// The command in the entry's payload.
     pub command: CommandView<'a>,
 }
 
 impl<'a> KeepingEntry<'a> {
-    /// Decodes the payload of a log record that has the given position, checksum and size.
+    /// Decodes the payload of a log record. The two tuples supply the other fields of the entry.
     ///
     /// # Errors
     /// Fails if the payload is not a command.
@@ -68,6 +69,7 @@ pub struct Live<'a, C> {
 }
 
 impl<'a, C> Live<'a, C> {
+    /// Replaces the command, for example an encoded command with the decoded one.
     pub(crate) fn with<D>(self, command: D) -> Live<'a, D> {
         Live {
             index: self.index,

@@ -1,10 +1,10 @@
 //! The handles with which a state machine keeps log entries on disk as part of its state.
 //!
-//! With certain commands, the machine receives a `Keep`, and can use it to wrap a value in a `Kept`. The command's
-//! entry stays on disk for as long as the machine owns that `Kept`. Dropping it *releases* the entry. A command with
-//! several effects can be kept in numbered *parts*, each with its own handle.
+//! With each `ApplyKept` command, the machine receives a `Keep`. It can use the `Keep` to wrap a value in a `Kept`. The
+//! command's entry stays on disk for as long as the machine owns that `Kept`. Dropping the `Kept` *releases* the entry.
+//! A command with several effects can be kept in numbered *parts*, each with its own handle.
 //!
-//! Handles record their creation and their drop in `HandleChanges`. The `Host` (the runner of the machine) processes
+//! Handles record in `HandleChanges` when they are created and dropped. The `Host`, which runs the machine, processes
 //! these records after each entry.
 
 use alloc::boxed::Box;
@@ -15,6 +15,7 @@ use core::fmt;
 use core::ops::Deref;
 use margay_types::Index;
 
+/// The number of low bits of a `PartId` that hold the part number.
 const PART_BITS: u32 = 16;
 
 /// An entry's index and the number of one of its parts, packed so that ids sort in the order of the log.
@@ -48,8 +49,8 @@ pub(crate) enum DropMode {
     Release,
     /// The handle releases nothing, because the machine is being discarded.
     Ignored,
-    /// The handle releases nothing, because the machine is being discarded. In addition, a `kept::Map` moves its values
-    /// to `leftovers`, to be dropped later.
+    /// Like `Ignored`. In addition, a `kept::Map` that is dropped moves its values to `HandleChanges::leftovers`, so
+    /// that they can be dropped later.
     Deferred,
 }
 
@@ -66,6 +67,7 @@ pub(crate) struct HandleChanges {
     pub(crate) leftovers: RefCell<Vec<Leftover>>,
 }
 
+/// Keeps one part of an entry until it is dropped.
 struct Handle {
     id: PartId,
     changes: Rc<HandleChanges>,
@@ -99,6 +101,7 @@ impl<'a> Keep<'a> {
         }
     }
 
+    /// Sets the number of parts that the command has.
     pub(crate) fn of_parts(self, parts: u16) -> Self {
         Self { parts, ..self }
     }
@@ -112,9 +115,10 @@ impl<'a> Keep<'a> {
     /// Wraps `value` in a handle for one part of a command that has several effects. The entry stays until the handles
     /// of all its parts are dropped.
     ///
+    /// Keep each part at most once. Otherwise Margay stops the group's machine after the callback returns.
+    ///
     /// # Panics
-    /// If `part` is not below [`ApplyKept::parts`](crate::ApplyKept::parts). Keeping the same part twice does not
-    /// panic, but stops the group's machine.
+    /// If `part` is not below [`ApplyKept::parts`](crate::ApplyKept::parts).
     #[must_use = "dropping it releases the part"]
     pub fn part<T>(&self, part: u16, value: T) -> Kept<T> {
         assert!(
@@ -144,8 +148,9 @@ impl fmt::Debug for Keep<'_> {
 /// The value is immutable, because it is recreated from the entry after a restart. Put mutable state into the residual,
 /// which is the state that goes into a checkpoint.
 ///
-/// `Kept` is neither `Clone` nor `Send`, so it cannot become part of the snapshot for a checkpoint. The thread that
-/// encodes the snapshot would drop it at an unpredictable time. These examples do not compile:
+/// A `Kept` must not become part of the snapshot for a checkpoint, because the thread that encodes the snapshot would
+/// drop it at an unpredictable time. To prevent that, `Kept` is neither `Clone` nor `Send`. These examples do not
+/// compile:
 ///
 /// ```compile_fail
 /// let map: margay_machine::shared::Map<u64, margay_machine::Kept<u64>> = Default::default();

@@ -2,16 +2,25 @@
 //!
 //! Each checkpoint contains the set, so that these entries are not reclaimed and can be given back to the machine after
 //! a restart. The set is cheap to clone, because its large maps are copy-on-write. An entry can be kept in numbered
-//! *parts*, and stays in the set until its last part is released. The encoding is:
+//! *parts*, and stays in the set until its last part is released.
+//!
+//! An entry is identified by its index and checksum. Index and term would not be enough, because a forced recovery of
+//! the group reuses terms.
+//!
+//! The set is encoded as follows. All numbers except the checksum are varints, with seven bits per byte.
 //!
 //! ```text
-//!  versions: count, (first index, version)*
-//!  operations: count, (id, entries: count, (index - previous, bytes * 2 + has parts, checksum u32,
-//!                                           if it has parts: count, (part - previous)*)*)*
+//! number of machine versions, then for each version:
+//!     index of the first entry that it kept
+//!     version
+//! number of command types, then for each type:
+//!     command id
+//!     number of entries, then for each entry:
+//!         index, as the difference from the previous index
+//!         size in bytes * 2, plus 1 if a list of parts follows
+//!         checksum (u32)
+//!         optional: number of parts, then each part number as the difference from the previous one
 //! ```
-//!
-//! All numbers except the checksum are varints, with seven bits per byte. An entry is identified by its index and
-//! checksum. Index and term would not be enough, because a forced recovery of the group reuses terms.
 
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::encoding::trial;
@@ -84,6 +93,7 @@ impl Item {
         self.size >> 1
     }
 
+    /// Returns whether the entry's parts are listed in `LiveSet::parts`. If not, the entry has only part 0.
     fn has_parts(self) -> bool {
         self.size & 1 == 1
     }
@@ -102,9 +112,10 @@ struct OperationEntries {
 pub struct LiveSet {
     /// The entries of each command type, by ascending command id.
     operations: Vec<OperationEntries>,
-    /// The unreleased parts of the entries. Entries that were kept with part 0 alone are not listed, to save memory.
+    /// The unreleased parts of the entries. To save memory, an entry that was kept with only part 0 is not listed.
     parts: shared::Map<PartId, ()>,
-    /// Each version of the machine that has kept entries, with the index of the first entry that it kept.
+    /// The versions of the machine that have ever kept an entry, oldest first. Each is paired with the index of the
+    /// first entry that it kept.
     versions: Vec<(Index, u32)>,
 }
 
@@ -159,8 +170,8 @@ impl LiveSet {
         })
     }
 
-    /// Returns the kept entries that come after (`operation`, `index`) in the order of a checkpoint, which is by
-    /// command id and then by index.
+    /// Returns the kept entries in the order in which a checkpoint lists them: by command id, and then by index. Starts
+    /// after the position (`operation`, `index`).
     pub fn listed_after(
         &self,
         operation: OperationId,
@@ -188,6 +199,7 @@ impl LiveSet {
         listed.chain(whole)
     }
 
+    /// Returns the parts of the entry that are stored in `self.parts`. There are none if it was kept with only part 0.
     fn listed_parts(&self, index: Index) -> impl Iterator<Item = u16> {
         let all = PartId::new(index, 0)..=PartId::new(index, u16::MAX);
         self.parts.range(all).map(|(id, ())| id.part())
@@ -220,6 +232,7 @@ impl LiveSet {
         self.add(entry.operation, entry.index, item);
     }
 
+    /// Inserts an entry into the map of its command type, and creates that map if necessary.
     fn add(&mut self, operation: OperationId, index: Index, item: Item) {
         let operations = &mut self.operations;
         let at = operations.partition_point(|it| it.operation < operation);
@@ -254,6 +267,8 @@ impl LiveSet {
         self.remove(index);
     }
 
+    /// Removes an entry from the map of its command type, but leaves `self.parts` unchanged. Returns the entry's size,
+    /// or 0 if it was not in the set.
     fn remove(&mut self, index: Index) -> u32 {
         let removed = self.operations.iter_mut().find_map(|it| {
             let bytes = it.entries.take(&Key::of(index))?.bytes();
@@ -298,8 +313,8 @@ impl LiveSet {
 
     /// Decodes the live set of the checkpoint at index `at`.
     ///
-    /// During a trial (see `trial.rs`), the checkpoint is only being checked. The result then contains only the oldest
-    /// entry of each command type, so that a large set is not in memory twice.
+    /// A *trial* decodes a checkpoint only to validate it. During a trial, the result contains only the oldest entry of
+    /// each command type, so that a large set is not in memory twice.
     pub(crate) fn read(bytes: &mut Stream, at: Index) -> Result<Self, DecodeError> {
         let mut set = Self::default();
         for _ in 0..take_varint::<u64>(bytes)? {
@@ -336,7 +351,7 @@ impl LiveSet {
 }
 
 /// Copies an encoded live set from `bytes` to `sink`, without building it in memory. The checksum of each entry is
-/// replaced by the result of `checksum_of`. Fails if that is `None`.
+/// replaced by the result of `checksum_of`. Fails if `checksum_of` returns `None`, or if the bytes do not decode.
 pub(crate) fn copy(
     bytes: &mut Stream,
     sink: &mut dyn Sink,
@@ -348,6 +363,7 @@ pub(crate) fn copy(
     ) -> Result<T, DecodeError> {
         take_varint(bytes).inspect(|number: &T| put_varint(sink, (*number).into()))
     }
+    // Each version is encoded as two varints.
     for _ in 0..2 * u64::from(copy_varint::<u32>(bytes, sink)?) {
         copy_varint::<u64>(bytes, sink)?;
     }

@@ -1,4 +1,4 @@
-//! An ordered map of `Kept` values, each of which keeps the log entry that created it on disk.
+//! An ordered map of `Kept` values. While a `Kept` value exists, the log entry that created it stays on disk.
 
 use crate::kept::handle::{DropMode, Kept};
 use alloc::boxed::Box;
@@ -144,6 +144,8 @@ impl<K: Ord, V> Map<K, V> {
 }
 
 impl<K, V> Drop for Map<K, V> {
+    /// Drops the values, unless the machine is being discarded with `DropMode::Deferred`. In that case, hands them to
+    /// `leftovers`, from where they are dropped later in small batches.
     fn drop(&mut self) {
         let changes = self.values.values().next().map(Kept::changes);
         let deferring = changes.filter(|it| it.drop_mode.get() == DropMode::Deferred);

@@ -1,15 +1,15 @@
 //! Collects the answers to clients that result from applying log entries.
 //!
-//! The `Host`, which runs the state machine, adds the answers. The server then sends each answer to the client that
-//! waits for it on this node, if there is one. For example, no client waits while entries are replayed after a restart.
-//! The buffers are reused, so a command needs no allocation.
+//! The `Host`, which runs the state machine, adds the answers. The server then sends each answer to its client, if that
+//! client is waiting on this node. Often none is, for example while entries are replayed after a restart. The buffers
+//! are reused, so adding an answer normally needs no allocation.
 
 use crate::results::code::Code;
 use crate::results::effects::Effects;
 use alloc::vec::Vec;
 use margay_types::{ClientId, Index, SequenceNumber, SessionId};
 
-/// Identifies the request or connection that an answer is for. The index of the entry is in `HostAnswer::index`.
+/// Identifies the request or connection that an answer is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipient {
     /// The request that sent a session's command with this sequence number.
@@ -19,18 +19,19 @@ pub enum Recipient {
         /// The sequence number of the command.
         sequence: SequenceNumber,
     },
-    /// The request that sent a command without a session. It is identified by the index of the answer.
+    /// The request that sent a command without a session. It is identified by the index of its entry, which is in
+    /// `HostAnswer::index`.
     WithoutSession,
-    /// A client that asked to open a session. The code `Code::Output` means that it has got the session.
+    /// A client that asked to open a session. If it succeeded, the answer has the code `Code::Output`.
     Opening {
         /// The client that asked to open the session.
         client: ClientId,
         /// The number of the client's attempt to open a session.
         attempt: u64,
-        /// The session that the client has got, or `None` if the request was refused.
+        /// The opened session, or `None` if the request was refused.
         session: Option<SessionId>,
     },
-    /// The connection to which an ended session was attached. The code of the answer says how the session ended.
+    /// The connection of a session that has ended. The code of the answer says how the session ended.
     Ended {
         /// The ended session.
         session: SessionId,
@@ -42,11 +43,12 @@ pub enum Recipient {
 pub struct HostAnswer<'a> {
     /// The request or connection that the answer is for.
     pub recipient: Recipient,
-    /// The index of the entry that decided the request. If a repeated command gets its cached output, this is the index
+    /// The index of the entry that produced this result. If a retried command gets its cached output, this is the index
     /// at which the command was first applied.
     pub index: Index,
-    /// For an applied command of a session, the number of events that had been published to the session before the
-    /// command ran. With `Code::OutputGone`, this is the session's current number of events instead.
+    /// The number of events that had been published to the command's session before the command was applied. If the
+    /// code is `Code::OutputGone`, this is instead the number published so far. It is 0 for a refused command, and in
+    /// answers that are not for a session's command.
     pub event_counter: u64,
     /// The result of the request.
     pub code: Code,

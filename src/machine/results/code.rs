@@ -9,15 +9,15 @@ pub enum Code {
     Output = 0,
     /// The command was applied, but its output was larger than allowed and was discarded. The answer has no output.
     OutputTooLarge = 1,
-    /// An operator had the entry skipped, or the callback that would have applied it. The command was not applied, and
-    /// never will be. The log entry that orders such a skip has this code too.
+    /// An operator ordered Margay to skip the entry, or the state machine's callback for it. The command was not
+    /// applied, and never will be. The log entry that contains the operator's order has this code too.
     Skipped = 2,
     /// The client abandoned this sequence number before its command was applied. The command never will be applied.
     SkippedByClient = 3,
     /// The command was applied earlier. Its output is no longer cached, because the client has acknowledged it.
     OutputGone = 4,
-    /// The command was not applied, because its sequence number is not the next one of the session. The number can
-    /// still be used. The output is the expected sequence number.
+    /// The command was not applied, because its sequence number is not the next one of the session. The client can send
+    /// the command again with the same number. The answer's output contains the number that the session expects.
     NotNext = 5,
     /// The command was not applied, because the client must first acknowledge earlier outputs. The sequence number can
     /// still be used.
@@ -33,8 +33,11 @@ pub enum Code {
     SessionExpired = 10,
     /// The request was not applied, because the client has replaced the session by opening another one.
     SessionReplaced = 11,
-    /// The session was not opened, because the client has already made an attempt with a higher number. For an
-    /// idempotency key, this means that the key is in use for another command.
+    /// The session was not opened, because this attempt is outdated. A client numbers its attempts to open a session,
+    /// and it has already made a later one.
+    ///
+    /// A request with an idempotency key also opens a session. For such a request, the code means that the key is in
+    /// use for another command.
     AttemptPassed = 12,
     /// The session was not opened, because the group has reached its limit of sessions or of idempotency keys.
     SessionsFull = 13,

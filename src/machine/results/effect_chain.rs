@@ -1,19 +1,19 @@
 //! Computes the *effect chain*, a running hash over the results of all applied entries.
 //!
 //! A state machine that is not deterministic can make replicas diverge although their logs are equal. Replicas detect
-//! this by comparing their chains at the same index. The value after entry `i` is:
+//! this by comparing their chains at the same index. The value after entry `i` is the 128-bit xxh3 hash of:
 //!
-//! ```text
-//!  H(i) = xxh3-128( H(i-1) 16 | i u64 | output | events | releases | timer changes | origin )
-//!  origin = log time u64 | term u32 | hash of the command u64
-//! ```
+//! * the value after the previous entry, and the index `i`;
+//! * the entry's result code and output;
+//! * the events that it published;
+//! * its changes to the set of log entries that the machine keeps on disk;
+//! * its timer changes;
+//! * its *origin*, which consists of its log time (the replicated clock), its term and a hash of its command.
 //!
-//! The output is a `u16` result code followed by the bytes of the answer. A machine can keep log entries from being
-//! deleted, and *releases* are the changes to the set of those entries. The output and the three lists after it are
-//! each prefixed with a `u32` length. The module `effects` shows the layout of the lists.
+//! The module `effects` shows the exact layout.
 //!
-//! The origin is included from the cluster version [`Rules::HEALING`](margay_types::Rules::HEALING) on. If old copies
-//! of disks are restored, two replicas can have different entries with the same index and term. The origin reveals that
+//! The origin is included since the cluster version [`Rules::HEALING`](margay_types::Rules::HEALING). If old copies of
+//! disks are restored, two replicas can have different entries with the same index and term. The origin reveals that
 //! difference even if all outputs are equal.
 
 use alloc::collections::VecDeque;
@@ -26,16 +26,16 @@ use crate::results::effects::{Effects, Origin};
 /// The interval, in entries, at which values of the effect chain (the running hash of all results) are recorded, so
 /// that replicas can compare them later.
 pub const CHAIN_HISTORY_STRIDE: u64 = 4_096;
-/// The number of recorded values of the effect chain (the running hash of all results) that are retained.
+/// How many recorded values of the effect chain (the running hash of all results) are retained.
 pub const CHAIN_HISTORY_COUNT: usize = 16;
-/// A shorter interval at which values are also recorded, for groups with few entries. Checkpoints do not contain these
-/// values.
+/// A second, shorter interval at which values are recorded. It lets replicas compare their chains in a group that
+/// applies few entries. Checkpoints do not contain these values.
 const RECENT_STRIDE: u64 = 64;
 
 /// The effect chain at the applied index, and some of its earlier values.
 ///
-/// `repr(C)` fixes the order of the fields. `value` comes last, so that it is next to the other fields of the `Host`
-/// that every entry accesses.
+/// `repr(C)` fixes the order of the fields, for the sake of the CPU cache. `value` comes last, next to the fields that
+/// follow this struct in `Host`. Each entry accesses both.
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct EffectChain {
@@ -81,8 +81,8 @@ impl EffectChain {
         &self.recent
     }
 
-    /// Resets `effects` for the entry at `index`, and writes the current value of the chain and the index into its
-    /// header.
+    /// Resets `effects` for the entry at `index`. The buffer then begins with a header, which holds the current value
+    /// of the chain and the index.
     pub(crate) fn begin(&self, index: Index, effects: &mut Effects) {
         effects.begin(self.value, index);
     }
@@ -110,6 +110,7 @@ impl EffectChain {
     }
 }
 
+/// Appends a sample. If there are already `CHAIN_HISTORY_COUNT` samples, first drops the oldest.
 #[cold]
 fn remember(samples: &mut VecDeque<(Index, [u8; 16])>, sample: (Index, [u8; 16])) {
     if samples.len() == CHAIN_HISTORY_COUNT {

@@ -1,34 +1,38 @@
-//! Collects the *effects* of applying one log entry: the state machine's output, its events, its releases and its timer
-//! changes. A machine can *keep* log entries, or parts of them, from being deleted. *Releases* are the changes to the
-//! set of kept parts.
+//! Collects the *effects* of applying one log entry: the state machine's output and three lists of side effects.
 //!
 //! Replicas detect divergence by comparing the *effect chain*, a running hash of these effects. The effects are
-//! collected in the format that the chain hashes, so the output need not be copied for hashing:
+//! collected in the format that the chain hashes, so the output need not be copied for hashing. The format is:
 //!
 //! ```text
-//!   previous chain value 16 | index u64 | length u32 | code u16 | output | events | releases | timer changes | origin
-//!
-//!   event          length u64 | payload | sessions u64 ... | zero u64
-//!   timer change   kind u8 | key 16 | two numbers u64
-//!   releases       parts kept ... | zero u64 | parts released ...         each is index << 16 | part, u64
+//! header          previous chain value (16 bytes), index (u64)
+//! output          length of code and output (u32), result code (u16), output
+//! events          length in bytes (u32), then for each event:
+//!                     payload length (u64), payload, each receiving session (u64), 0 (u64)
+//! kept entries    length in bytes (u32), then, if anything changed:
+//!                     each newly kept part (u64), 0 (u64), each released part (u64)
+//! timer changes   length in bytes (u32), then for each change:
+//!                     kind (u8), key (2 x u64), values that depend on the kind (2 x u64)
+//! origin          optional: log time (u64), term (u32), hash of the command (u64)
 //! ```
 //!
-//! The events, the releases and the timer changes are each prefixed with their length in bytes, as a `u32`. The
-//! *origin* identifies the entry itself, by its log time, its term and a hash of its command.
+//! A machine can *keep* a log entry on disk as part of its state, in one or more numbered *parts*, and later *release*
+//! them. A part is encoded as `index << 16 | part number`.
 
 use crate::results::code::Code;
 use crate::results::publications::Publications;
 use alloc::vec::Vec;
 use margay_types::Index;
 
+// The byte offsets of the fields at the start of `Effects::bytes`.
 const INDEX_AT: usize = 16;
 const LENGTH_AT: usize = INDEX_AT + 8;
 const CODE_AT: usize = LENGTH_AT + 4;
 const OUTPUT_AT: usize = CODE_AT + 2;
+/// The encoding of three empty lists of side effects: three `u32` lengths of zero.
 const EMPTY_LISTS: [u8; 12] = [0; 12];
 
-/// The effects of the entry that is being applied. The groups of one thread use this buffer one after another, so it
-/// stays in the CPU cache and needs no new allocation.
+/// The effects of the entry that is being applied. The Raft groups of one thread take turns using the same buffer, so
+/// it stays in the CPU cache and needs no new allocation.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     /// The bytes to hash, in the format that the file's header shows. Until `finish`, they end with the output.
@@ -41,13 +45,14 @@ pub(crate) struct Effects {
 /// The effects of an entry other than its output.
 #[derive(Debug, Default)]
 pub(crate) struct SideEffects {
-    /// Whether the entry may have side effects. Most entries have none, and this flag lets them skip the lists below.
+    /// Whether the entry may have side effects. Most entries have none, and the lists below then need not be cleared or
+    /// read.
     pub(crate) is_used: bool,
     /// Whether the last call into the state machine has paused before finishing its work, and so must be repeated.
     pub(crate) is_paused: bool,
     /// The published events, in the format that the chain hashes.
     pub(crate) events: Vec<u8>,
-    /// The parts of log entries that were kept and released, in the format that the chain hashes.
+    /// The parts of log entries that were newly kept or released, in the format that the chain hashes.
     pub(crate) releases: Vec<u8>,
     /// The timer changes, in the format that the chain hashes.
     pub(crate) timers: Vec<u8>,
@@ -70,11 +75,11 @@ impl SideEffects {
 /// The kind of a timer change.
 #[derive(Clone, Copy)]
 pub(crate) enum TimerChange {
-    /// The timer was set. The record contains its deadline and its period.
+    /// The timer was set. The two values are its deadline and its period.
     Set = 1,
     Cancelled = 2,
-    /// The timer fired. The record contains its deadline, and how many deadlines had passed, which can be several for a
-    /// periodic timer.
+    /// The timer fired. The two values are its deadline and the number of deadlines that had passed. That number is
+    /// above 1 if a periodic timer has missed periods.
     Fired = 3,
 }
 

@@ -1,5 +1,5 @@
-//! Describes an event (a notification that a state machine publishes to client sessions), and the events for which the
-//! answer to a command waits.
+//! An *event* is a notification that a state machine publishes to client sessions. This file defines `Event` itself,
+//! and `Awaited`, which lists the events that must be received before a command is answered.
 
 use alloc::boxed::Box;
 use margay_types::{Index, LogTime, SessionId};
@@ -23,6 +23,7 @@ pub struct Event<'a> {
 pub struct Awaited {
     /// The log time (the group's replicated clock) of the command.
     pub time: LogTime,
-    /// Each session to which the command published, with the sequence number of the last such event in that session.
+    /// The sessions to which the command published events. Each is paired with the sequence number of the last event
+    /// that the command published to it.
     pub receivers: Box<[(SessionId, u64)]>,
 }

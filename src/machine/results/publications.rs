@@ -17,7 +17,7 @@ pub(crate) struct QueuedEvent {
     /// The position of the session in the session table. It stays valid, because no session opens or ends during a
     /// callback.
     pub(crate) slot: Slot,
-    /// The number of the `publish` call within this entry, counted from 1.
+    /// The position of the event among all events of this entry, counted from 1.
     pub(crate) ordinal: u64,
     /// The range of the encoded event in `SideEffects::events`.
     pub(crate) payload: Range<usize>,
@@ -32,11 +32,12 @@ pub(crate) struct Publications {
     pub(crate) count: u64,
     /// For each event that was added to a session: the session, and the sequence number of the event in that session.
     pub(crate) delivered: Vec<(SessionId, u64)>,
-    /// The sessions that have too many unacknowledged events. They are expired at the end of this entry, unless the
-    /// entry has acknowledged those events by then. This happens only before the cluster version `Rules::READERS`.
+    /// The sessions whose unacknowledged events have exceeded their limits. They are checked again at the end of this
+    /// entry, and are ended if the overflow remains. This list is used only before the cluster version
+    /// `Rules::READERS`.
     pub(crate) overflowed: Vec<SessionId>,
-    /// The last session that was not open when the machine tried to publish to it. `testing::check` reports that
-    /// mistake.
+    /// The last session that the machine tried to publish to although it was not open. The test helper `testing::check`
+    /// reports this as a mistake of the machine.
     pub(crate) missed: Option<SessionId>,
 }
 
@@ -51,8 +52,8 @@ impl Publications {
         }
     }
 
-    /// Records that a session has too many unacknowledged events. If this entry already ends the maximum number of
-    /// sessions, the session is left for a later entry to end.
+    /// Adds a session to `overflowed`, unless that list is full. A session that does not fit is left for a later
+    /// entry to end.
     #[cold]
     pub(crate) fn note_overflow(&mut self, session: SessionId) {
         if self.overflowed.len() < OVERFLOWS_PER_ENTRY_MAX && !self.overflowed.contains(&session) {
@@ -62,6 +63,7 @@ impl Publications {
 
     /// Discards the data of the previous entry. That includes queued events, which remain if a callback has panicked.
     pub(crate) fn clear(&mut self) {
+        // A mutant is a deliberate bug that tests switch on. In production, `mutant::is` returns false.
         if !mutant::is(Mutant::SkippedPublishes) {
             self.queued.clear();
         }

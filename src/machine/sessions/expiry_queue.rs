@@ -1,8 +1,10 @@
-//! Finds the sessions whose timeouts have elapsed, so that a leader does not have to scan up to 200,000 sessions.
+//! Finds the client sessions whose timeouts have elapsed, so that a leader does not have to scan up to 200,000
+//! sessions.
 //!
-//! A heap holds one *reminder* for each session, at a time that is normally not later than the session's deadline. A
-//! command postpones the deadline, but leaves the reminder alone. When the reminder comes due, it is moved to the
-//! current deadline. So an active session costs one heap operation per timeout, and a command costs none.
+//! A heap holds one *reminder* for each session: the time at which to check that session. Initially this is the
+//! session's deadline. A command postpones the deadline, but leaves the reminder alone. When the reminder comes due, it
+//! is moved to the current deadline. So an active session costs about one update of the heap per timeout, and a command
+//! costs none.
 //!
 //! The queue is derived from the session table, and is not replicated. Followers fill it too, but only a leader
 //! processes the due reminders. The reminder of an ended session stays until it comes due or `prune` removes it.
@@ -14,8 +16,8 @@ use margay_types::{LogTime, SessionId};
 
 /// `prune` does nothing unless the queue has more reminders than this.
 const PRUNE_ABOVE_REMINDERS: usize = 1_024;
-/// A due session that stays open is reported again after its timeout divided by this number. That is necessary because
-/// the log entry that should expire the session may get lost in a change of leader.
+/// A session that has timed out but stays open is returned again after `timeout / REPORT_AGAIN_DIVISOR`. The log entry
+/// that should have expired the session may have been lost in a change of leader.
 const REPORT_AGAIN_DIVISOR: u64 = 4;
 
 /// A min-heap of the times at which sessions must be checked for expiry.
@@ -64,6 +66,7 @@ impl ExpiryQueue {
         }
     }
 
+    /// Removes the earliest reminder if it is due, and returns its session.
     fn take_due(&mut self, now: LogTime) -> Option<SessionId> {
         let Reverse((at, session)) = self.reminders.peek().copied()?;
         if at > now {

@@ -5,34 +5,36 @@
 //! two operations:
 //!
 //! * A *refresh* restarts the timeouts of all sessions.
-//! * An *extension* does the same, but with a limit. However many extensions there are, a session's deadline is at most
-//!   two timeouts after its last refresh or activity.
+//! * An *extension* also restarts them, but postpones a deadline by at most one timeout in total. That allowance is
+//!   renewed by a refresh, or by activity of the session's client.
 //!
-//! Each operation only sets a *floor*: a lower bound on the time from which timeouts count. Times are in log time,
-//! which is the group's replicated clock.
+//! Neither operation visits the sessions. Each only records its time as a *floor*, from which the start of a session's
+//! timeout is computed on demand. Times are in log time, which is the group's replicated clock.
 
 use crate::sessions::session::Session;
 use margay_types::LogTime;
 use margay_types::mutant::{self, Mutant};
 
-/// The lower bounds on the times from which the timeouts of a group's sessions count.
+/// The times of the last refresh and the last extension of a group's sessions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TimeoutFloors {
     /// The time of the last refresh of all sessions. No timeout counts from an earlier time.
     pub(crate) refreshed: LogTime,
-    /// The time of the last extension. A session's timeout counts from this time, but from no later than one timeout
-    /// after the session's last refresh or activity.
+    /// The time of the last extension.
     pub(crate) extended: LogTime,
 }
 
 impl TimeoutFloors {
-    /// Returns the log time from which the timeout of `session` counts.
+    /// Returns the log time at which the current timeout of `session` started. That is the time of its last activity,
+    /// of the last refresh or of the last extension, whichever is latest. An extension moves the start by at most one
+    /// timeout, and does not apply to a revoked session.
     pub(crate) fn refreshed(self, session: &Session) -> LogTime {
         let refreshed = session.refreshed.max(self.refreshed);
         if session.is_revoked {
-            // An operator has ended this session, so its client needs no time to find the new leader.
+            // An operator has revoked this session, so its client needs no time to find the new leader.
             return refreshed;
         }
+        // A mutant is a deliberate bug that tests switch on. In production, `mutant::is` returns false.
         if mutant::is(Mutant::TermsExtendForEver) {
             return refreshed.max(self.extended);
         }
@@ -59,8 +61,7 @@ impl TimeoutFloors {
         self.refreshed = now;
     }
 
-    /// Restarts the timeouts of all sessions at `now`, but each no later than one timeout after its last refresh or
-    /// activity.
+    /// Records an extension at `now`. Its limit is applied later, when the start of a session's timeout is computed.
     pub(crate) fn extend_all(&mut self, now: LogTime) {
         assert!(self.later_floor() <= now, "{self:?} are later than {now}");
         self.extended = now;

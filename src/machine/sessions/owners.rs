@@ -1,5 +1,5 @@
-//! Records which principal (authenticated identity) owns each open session. A session that was opened without TLS has
-//! no owner.
+//! Records which principal (authenticated identity) owns each open session. A session may have no owner, for example if
+//! it was opened without TLS.
 
 use crate::shared;
 use margay_types::{PrincipalId, SessionId};
@@ -29,6 +29,7 @@ impl Owners {
         }
     }
 
+    /// Forgets the owner of a session that has ended.
     pub(crate) fn on_ended(&mut self, session: SessionId) {
         let Some(owner) = self.of(session) else {
             return;

@@ -2,13 +2,11 @@
 //! yet.
 //!
 //! A client that reconnects may need these events again. The queue is bounded in count, size and age, so a slow client
-//! can lose the oldest ones:
+//! can lose the oldest ones. A session's events are numbered from 1, and form three consecutive ranges:
 //!
-//! ```text
-//!   event numbers   1 ... ───────────┬──────────────┬─────────────┐
-//!                       acknowledged │ lost, if any │ stored here │
-//!                             events_received               event_counter
-//! ```
+//! 1. the events that the client has acknowledged;
+//! 2. the events that were lost, if any;
+//! 3. the events that are stored here.
 //!
 //! The newest event is stored until it is acknowledged, even if it exceeds the bounds. So a loss is always followed by
 //! an event, whose number reveals the gap to the client.
@@ -20,7 +18,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use margay_types::{Index, LogTime};
 
-/// The buffer is never shrunk below this capacity.
+/// `PendingEvents::buffer` is never shrunk below this capacity.
 const SHRINK_ABOVE_BYTES: usize = 16 << 10;
 
 /// The current limits on the size and age of one session's pending events.
@@ -37,8 +35,9 @@ struct EventHeader {
     index: Index,
     time: LogTime,
     ordinal: u64,
-    /// The position of the payload in `PendingEvents::shared` if `is_shared`, and otherwise in `PendingEvents::buffer`.
-    /// The position includes what was removed from the front since, so subtract `shared_from` or `buffer_from`.
+    /// The position of the payload: in `PendingEvents::shared` if `is_shared`, and otherwise in
+    /// `PendingEvents::buffer`. It does not change when older payloads are removed. To get the current index, subtract
+    /// `shared_from` or `buffer_from`.
     at: usize,
     length: u32,
     is_shared: bool,
@@ -48,7 +47,7 @@ struct EventHeader {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingEvents {
     events: VecDeque<EventHeader>,
-    /// The total size of the events, including overhead.
+    /// The total size of the events, including a fixed overhead for each.
     bytes: u64,
     /// The concatenated payloads of the events that are not shared. Copying them here avoids an allocation for each
     /// event.
@@ -57,7 +56,7 @@ pub(crate) struct PendingEvents {
     buffer_from: usize,
     /// The reference-counted payloads, which all receivers of an event share.
     shared: VecDeque<Arc<[u8]>>,
-    /// The number of payloads that were removed from the front of `shared`.
+    /// The number of payloads that `pop` has removed from the front of `shared`.
     shared_from: usize,
 }
 
@@ -65,7 +64,7 @@ pub(crate) struct PendingEvents {
 pub(crate) struct PendingEventsIter<'a> {
     pending: Option<&'a PendingEvents>,
     next: usize,
-    /// The number of the event that precedes the oldest pending event.
+    /// The number of the event that precedes the oldest stored event.
     before: u64,
 }
 
@@ -121,7 +120,8 @@ impl PendingEvents {
         self.bytes
     }
 
-    /// Appends an event, and returns its size including overhead. The payload is copied unless `shared` is given.
+    /// Appends an event, and returns its size including overhead. If `shared` is given, it holds the payload. Otherwise
+    /// the payload is copied from `event`.
     #[inline]
     pub(crate) fn push(&mut self, event: &Event, shared: Option<&Arc<[u8]>>) -> u64 {
         let head = EventHeader {
@@ -159,7 +159,7 @@ impl PendingEvents {
         self.free_up_to(end);
     }
 
-    /// Returns whether the events are too many, too large in total, or too old.
+    /// Returns whether the events are too many, too large in total, or too old. A single event is never too large.
     pub(crate) fn exceeds(&self, bounds: Bounds) -> bool {
         let is_old = self.events.front().is_some_and(|it| it.time < bounds.since);
         let is_large = self.bytes > bounds.bytes_max && self.events.len() > 1;
@@ -187,8 +187,8 @@ impl PendingEvents {
         None
     }
 
-    /// Frees the bytes of `buffer` before the position `end`, if they make up at least half of the buffer. This moves
-    /// the remaining bytes to the front.
+    /// Frees the bytes of `buffer` before the position `end`, but only if they make up at least half of the buffer.
+    /// Freeing them moves the remaining bytes to the front. Does nothing if `end` is `None`.
     fn free_up_to(&mut self, end: Option<usize>) {
         let Some(end) = end else { return };
         let dead_bytes = end - self.buffer_from;
@@ -213,7 +213,7 @@ mod tests {
     use super::*;
     use margay_types::Random;
 
-    /// Shared payloads lie between the others, and the buffer moves under all of them.
+    /// Mixes shared and copied payloads, and drops old events so that the buffer is compacted.
     #[test]
     fn payloads_stay_what_they_were_and_a_drained_buffer_shrinks() {
         let (mut pending, mut expected) = (PendingEvents::default(), VecDeque::new());

@@ -1,18 +1,19 @@
-//! Holds the state of one client session: which of its commands were applied, their results, and its events.
+//! Holds the state of one client session: which of its commands were applied, their results, and its events
+//! (notifications from the state machine).
 //!
-//! A client may retry a command, and must then get the first result instead of a second execution. So the client
-//! numbers its commands, and the session caches each output until the client acknowledges it:
+//! A client may retry a command, and must then get the first result instead of a second execution. So the client gives
+//! its commands sequence numbers from 1, and the session caches each output until the client acknowledges it:
 //!
 //! ```text
-//!   sequence numbers   1 ... ───────┬───────────────────┬─────────────
-//!                    output dropped │   output cached   │ not applied
-//!                           acknowledged_below       applied + 1
+//!   sequence number                  state of the command
+//!   below acknowledged_below         applied; output acknowledged and dropped
+//!   acknowledged_below..=applied     applied; output cached
+//!   above applied                    not applied
 //! ```
 //!
 //! Invariants:
-//! * `outputs` has one element for each number in `acknowledged_below..=applied`. A command that used up its number
-//!   without producing an output, such as a skipped one, has an element with only a result code. So `applied` can be
-//!   computed from the length of `outputs`.
+//! * `outputs` has one element for each number in `acknowledged_below..=applied`, so `applied` is computed from its
+//!   length. Even a skipped command has an element, with only a result code.
 //! * Neither `acknowledged_below` nor `applied` ever decreases.
 //! * `cached_bytes` is the total size of `outputs`.
 
@@ -30,8 +31,8 @@ use margay_types::{ClientId, Index, LogTime, SequenceNumber, SessionId};
 
 /// Outputs up to this size are stored inline, without an allocation.
 const INLINE_BYTES: usize = 32;
-/// A cached output can wait until other sessions have received its command's events. Each of those sessions adds this
-/// number of bytes to the size of the output.
+/// The bytes that are added to the size of a cached output for each session in its `Awaited` list (see
+/// `Bytes::Awaiting`).
 const RECEIVER_BYTES: u64 = 16;
 /// The queue of outputs is shrunk only if its capacity is above this number.
 const OUTPUTS_SHRINK_ABOVE: usize = 16;
@@ -44,8 +45,9 @@ enum Bytes {
         bytes: [u8; INLINE_BYTES],
     },
     Shared(Arc<[u8]>),
-    /// The output of a linearizable command, with the events that the command has published. The client gets the output
-    /// only after those events were received. They are stored here so that a later leader waits for them too.
+    /// The output of a linearizable command, with a list of the events that the command has published. The output is
+    /// held back until the receivers of those events have got them. The list is cached with the output, so that a later
+    /// leader holds the output back too.
     Awaiting(Arc<[u8]>, Arc<Awaited>),
 }
 
@@ -58,7 +60,8 @@ pub(crate) struct CachedOutput {
     pub(crate) event_counter: u64,
     /// The result code.
     pub(crate) code: Code,
-    /// The hash of the command. It is `UNKNOWN` if the command was applied before cluster version 12 (`Rules::GRACE`).
+    /// The hash of the command. It is `UNKNOWN` if the command was applied before the cluster version `Rules::GRACE`,
+    /// which introduced these hashes.
     pub(crate) digest: CommandDigest,
     bytes: Bytes,
 }
@@ -89,7 +92,7 @@ impl CachedOutput {
         }
     }
 
-    /// Returns this result with the events that must be received before it is sent to the client.
+    /// Attaches the events that must be received before this result is sent to the client.
     pub(crate) fn awaiting(self, awaited: Awaited) -> Self {
         let bytes = Bytes::Awaiting(Arc::from(self.bytes()), Arc::new(awaited));
         Self { bytes, ..self }
@@ -102,6 +105,7 @@ impl CachedOutput {
         }
     }
 
+    /// Returns the size with which this output counts towards the limits of the cache, including overhead.
     pub(crate) fn cached_bytes(&self) -> u64 {
         let receivers = self.awaited().map_or(0, |it| it.receivers.len() as u64);
         OUTPUT_OVERHEAD_BYTES + self.bytes().len() as u64 + receivers * RECEIVER_BYTES
@@ -128,8 +132,8 @@ pub(crate) struct Session {
     outputs: VecDeque<CachedOutput>,
     acknowledged_below: SequenceNumber,
     cached_bytes: u64,
-    /// The log time (the group's replicated clock) of the client's last logged activity. The timeout may count from a
-    /// later time, for example after a new term has begun (see `floors.rs`).
+    /// The log time (the group's replicated clock) of the client's last logged activity, or of the session's
+    /// revocation. The timeout may count from a later time, for example after a new term has begun (see `floors.rs`).
     pub(crate) refreshed: LogTime,
     /// The number of events that were published to the session.
     pub(crate) event_counter: u64,
@@ -139,7 +143,7 @@ pub(crate) struct Session {
     pub(crate) id: SessionId,
     /// The client that opened the session.
     pub(crate) client: ClientId,
-    /// The number of the client's attempt that opened the session.
+    /// A client numbers its attempts to open a session. This is the number of the attempt that opened this one.
     pub(crate) attempt: u64,
     /// How long the session stays open while its client is silent.
     pub(crate) timeout_ns: u64,
@@ -147,8 +151,8 @@ pub(crate) struct Session {
     pub(crate) pending: Option<Box<PendingEvents>>,
     /// What happens when the unacknowledged events exceed their limits.
     pub(crate) overflow: Overflow,
-    /// Whether an operator has ended the session, at the time in `refreshed`. It stays in the table for one more
-    /// timeout (see `revoking.rs`).
+    /// Whether an operator has revoked the session. Its client can then no longer use it, but it stays open for at
+    /// least one more timeout before it expires (see `revoking.rs`).
     pub(crate) is_revoked: bool,
 }
 
@@ -279,8 +283,8 @@ impl Session {
         }
     }
 
-    /// Frees the event queue if it is empty. This is called for keep-alives but not for commands, so that a busy
-    /// session can reuse its queue.
+    /// Frees the event queue if it is empty. This is called when a keep-alive is applied. It is not called for
+    /// commands, so that a busy session can reuse its queue.
     pub(crate) fn free_empty_queue(&mut self) {
         self.pending.take_if(|pending| pending.len() == 0);
     }
@@ -290,7 +294,8 @@ impl Session {
         self.pending.as_ref().map_or(0, |pending| pending.bytes())
     }
 
-    /// Returns whether the event after `number` has been dropped, and the session's policy is `Overflow::EndSession`.
+    /// Returns whether a client that has received the events up to `number` must lose its session. That is the case if
+    /// the next event has been dropped, and the session's policy is `Overflow::EndSession`.
     pub(crate) fn is_cut_off_at(&self, number: u64) -> bool {
         let kept = self.pending.as_ref().map_or(0, |it| it.len() as u64);
         self.overflow == Overflow::EndSession && kept > 0 && number < self.event_counter - kept
@@ -309,12 +314,13 @@ impl Session {
     /// Drops the outputs with sequence numbers below `below`, and returns the number of bytes freed.
     #[inline(always)]
     pub(crate) fn acknowledge(&mut self, below: SequenceNumber) -> u64 {
+        // A mutant is a deliberate bug that tests switch on. In production, `mutant::is` returns false.
         let below = if mutant::is(Mutant::OutputsDroppedEarly) {
             self.applied().next()
         } else {
             below
         };
-        // An empty queue does not return early, so that its capacity continues to shrink.
+        // If `outputs` is empty, go on even if nothing new is acknowledged, so that the code below can shrink it.
         if below <= self.acknowledged_below && !self.outputs.is_empty() {
             return 0;
         }
@@ -330,8 +336,8 @@ impl Session {
         }
         self.cached_bytes -= freed;
         if self.outputs.is_empty() {
-            // Rewind the ring buffer. The next output then reuses the first slot, which is probably still in the CPU
-            // cache.
+            // Clearing an empty `VecDeque` rewinds it to its first slot. The next output then reuses that slot, which
+            // is probably still in the CPU cache.
             self.outputs.clear();
         }
         let capacity = self.outputs.capacity();

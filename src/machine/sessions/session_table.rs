@@ -1,23 +1,24 @@
-//! Stores the sessions of a group: the open ones with their clients, and the reasons why recent ones ended.
+//! Stores the client sessions of a Raft group: the open ones with their clients, and the reasons why recent ones ended.
 //!
-//! ```text
-//!              open, higher attempt            close, expire
-//!     no session ───────────────> open ──────────────────────────> ended ───> forgotten
-//!                                  │ open, higher attempt            ^      (limit reached)
-//!                                  └──────── replaced ───────────────┘
-//! ```
+//! **Opening.** A client has at most one open session, and numbers its attempts to open one.
 //!
-//! * A client has at most one open session, and numbers its attempts to open one. Repeating the latest attempt returns
-//!   the same session if that is still open. A lower attempt is refused, and a higher attempt replaces the previous
-//!   session. While a client's session is revoked by an operator but not yet expired, all its attempts are refused.
-//!   Sessions for idempotency keys follow other rules (see `keyed_sessions.rs`).
-//! * A session expires if its client is silent for the session's timeout, measured in log time (the group's replicated
-//!   clock). The expiry of all sessions is postponed when a new term begins, when an operator skips a failed callback,
-//!   and when an operator recovers the group by force (see `floors.rs`).
-//! * Ended sessions are remembered, so that a late client learns how its session ended, and a delayed duplicate of its
-//!   open request does not open a new session. The sessions that ended first are forgotten first.
-//! * The table is cheap to clone, because a clone shares most of its data. That keeps taking a checkpoint (a snapshot)
-//!   cheap.
+//! * Repeating the latest attempt returns the same session, if that is still open.
+//! * A lower attempt is refused.
+//! * A higher attempt opens a new session, which replaces the previous one.
+//! * An operator can *revoke* a session. The session then stays open until it expires, but its client can neither use
+//!   it nor open another.
+//!
+//! Sessions for idempotency keys follow other rules (see `keyed_sessions.rs`).
+//!
+//! **Expiry.** A session expires if its client is silent for the session's timeout, measured in log time (the group's
+//! replicated clock). Expiry is postponed when a new term begins, when an operator skips a failed callback, and when an
+//! operator recovers the group by force (see `floors.rs`).
+//!
+//! **Ended sessions.** A limited number of ended sessions is remembered, and those that ended first are forgotten
+//! first. A late client thus learns how its session ended, and a delayed duplicate of its open request does not open a
+//! new session.
+//!
+//! A clone of the table shares most of its data, so taking a checkpoint (a snapshot) is cheap.
 
 use crate::encoding::digest::Digest;
 use crate::entries::limits::{
@@ -86,8 +87,8 @@ pub(crate) struct EndedSession {
 /// The result of opening a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenResult {
-    /// A new session is to begin. `replaced` is the client's previous session, if that was still open and has been
-    /// ended.
+    /// A new session is to begin. If the client's previous session was still open, it has been ended, and `replaced` is
+    /// its id.
     New { replaced: Option<SessionId> },
     /// This attempt has already opened a session, which is still open.
     Same(SessionId),
@@ -103,10 +104,10 @@ pub(crate) enum OpenResult {
 pub(crate) struct SessionTable {
     /// The total size of the cached command outputs of all sessions.
     cached_bytes: u64,
-    /// Lower bounds on the time from which the timeouts of all sessions count.
+    /// The times at which the timeouts of all sessions were last restarted, for example by a new term.
     floors: TimeoutFloors,
-    /// The most recently active session and its slot. This saves a lookup, because the events of a command and the next
-    /// command usually concern the same session.
+    /// The most recently active session and its slot in `open`. This saves a lookup: a command's events usually go to
+    /// its own session, and the next command usually comes from that session too.
     last_heard: Option<(SessionId, Slot)>,
     open: SessionMap<Session>,
     clients: shared::Map<ClientId, LatestSession>,
@@ -155,8 +156,10 @@ impl SessionTable {
         }
     }
 
-    /// Performs one step of [`Host::prefetch`](crate::Host::prefetch), assuming that the next command belongs to the
-    /// most recently active session.
+    /// Prefetches data of the most recently active session into the CPU cache, for
+    /// [`Host::prefetch`](crate::Host::prefetch). The next command probably belongs to that session.
+    ///
+    /// Each `step` follows one more pointer: the map, its newest chunk, the session, and the session's outputs.
     #[inline]
     pub(crate) fn prefetch(&self, step: u8) {
         let last = || self.last_heard.map(|(_, slot)| self.at(slot));
@@ -174,8 +177,8 @@ impl SessionTable {
         self.find(id).filter(|slot| !self.at(*slot).is_revoked)
     }
 
-    /// Marks a session as ended by an operator, and restarts its timeout. Its client can no longer refresh it. Does
-    /// nothing if the session is already revoked.
+    /// Marks a session as revoked by an operator, and restarts its timeout. Its client can no longer keep it alive.
+    /// Does nothing if the session is already revoked.
     pub(crate) fn revoke(&mut self, slot: Slot, now: LogTime) {
         let session = self.open.at_mut(slot);
         if !core::mem::replace(&mut session.is_revoked, true) {
@@ -228,9 +231,11 @@ impl SessionTable {
         &mut self.floors
     }
 
-    /// Handles a log entry that asks to open a session. `id` is the index of the entry, and becomes the id of a new
-    /// session. Ends the client's previous session if it is replaced. If the result is `New`, the caller must then call
-    /// `begin` to add the new session.
+    /// Handles a log entry that asks to open a session. `id` is the id for a new session, which is the index of the
+    /// entry.
+    ///
+    /// If the result is `New`, the client's previous session has been ended, but the new one has not been added. The
+    /// caller must add it with `begin`.
     pub(crate) fn on_open(&mut self, id: SessionId, open: &Open, limits: &Limits) -> OpenResult {
         let latest = self.clients.get(&open.client()).copied();
         let before = latest.filter(|latest| self.find(latest.session).is_some());
@@ -342,9 +347,10 @@ impl SessionTable {
         session.event_counter
     }
 
-    /// Trims the session's unacknowledged events to their limits. Returns `false` if the policy `Overflow::EndSession`
-    /// demands that the session ends. That is the case if the events exceeded the limits, or if an unacknowledged event
-    /// was dropped earlier.
+    /// Trims the session's unacknowledged events to their limits.
+    ///
+    /// Returns `false` if the session has overflowed and its policy is `Overflow::EndSession`. It has overflowed if its
+    /// events exceeded the limits in this call, or if an event that is still unacknowledged was dropped earlier.
     #[inline]
     pub(crate) fn try_bound_events(&mut self, slot: Slot, now: LogTime) -> bool {
         let session = self.at(slot);
@@ -358,6 +364,7 @@ impl SessionTable {
         }
     }
 
+    /// Drops the session's oldest events to meet `bounds`. Returns whether its overflow policy lets it stay open.
     #[cold]
     fn try_drop_events(&mut self, slot: Slot, bounds: Bounds) -> bool {
         let session = self.open.at_mut(slot);
@@ -371,6 +378,8 @@ impl SessionTable {
         session.overflow == Overflow::LoseOldest
     }
 
+    /// Returns the limits on the session's unacknowledged events. An event is too old after one session timeout. While
+    /// the whole group is over its limit on bytes, each session gets at most an equal share of that limit.
     fn bounds_of(&self, session: &Session, now: LogTime) -> Bounds {
         let since = LogTime::new(now.number().saturating_sub(session.timeout_ns));
         Bounds {
@@ -378,8 +387,8 @@ impl SessionTable {
                 true => PENDING_EVENT_BYTES_MAX.min(GROUP_EVENT_BYTES_MAX / self.len() as u64),
                 false => PENDING_EVENT_BYTES_MAX,
             },
-            // Acknowledgements that a leader has not logged are lost with that leader. So no event counts as too old
-            // until one timeout after a new term has begun.
+            // When the leader changes, acknowledgements that it had not logged yet are lost. So no event counts as too
+            // old until one timeout after the timeouts of all sessions were restarted, as a new term does.
             since: if self.floors.later_floor() < since {
                 since
             } else {
@@ -408,7 +417,7 @@ impl SessionTable {
         self.cached_bytes += self.open.at_mut(slot).cache_output(output);
     }
 
-    /// Adds the contents of the table to `digest`.
+    /// Adds the sessions to `digest`, a hash with which the states of replicas can be compared.
     pub(crate) fn digest(&self, digest: &mut Digest) {
         digest.number(self.floors.refreshed.number());
         digest.number(self.floors.extended.number());
@@ -458,7 +467,8 @@ impl SessionTable {
         self.endings.len()
     }
 
-    /// Remembers how a session ended, and forgets the one that ended first when there are too many.
+    /// Remembers how a session ended. If there are now more than `ENDED_SESSIONS_MAX`, forgets the one that ended
+    /// first.
     fn remember_ended(&mut self, ended: EndedSession) {
         self.endings.insert(self.endings_count, ended.session);
         self.ended
@@ -490,8 +500,8 @@ impl SessionTable {
 /// These methods restore a table from a checkpoint. They must be called in the order in which the sessions were
 /// written.
 impl SessionTable {
-    /// Restores an ended session. Ended sessions must be restored before open ones, because an open session is its
-    /// client's most recent one.
+    /// Restores an ended session. Restore all ended sessions before the open ones, so that `clients` ends up with each
+    /// client's open session.
     pub(crate) fn restore_ended(&mut self, ended: EndedSession) {
         let latest = LatestSession {
             attempt: ended.attempt,

@@ -1,8 +1,10 @@
 //! Searches a tree for several keys at once, so that the cache misses of the searches overlap.
 //!
 //! In a large tree, each step of a search must wait for a cache miss before the address of the next step is known. Here
-//! the searches take turns: each makes one step, and prefetches the memory for its next step. An ordinary search for
-//! one of the keys afterwards finds its path in the CPU cache.
+//! the searches take turns: each makes one step, and prefetches the memory for its next step.
+//!
+//! The purpose is to warm the CPU cache. When one of the keys is later looked up in the ordinary way, its path is
+//! already cached.
 
 use crate::shared::guide::{Guide, MutableGuide};
 use crate::shared::prefetch::{prefetch, prefetch_ends};
@@ -16,14 +18,14 @@ pub(crate) const BATCH_KEYS_MAX: usize = 16;
 
 /// Runs interleaved binary searches: for each `i`, searches the slice `nodes[i]` for `keys[i]`. No slice may be empty.
 ///
-/// Each slice is shrunk so that it begins with the result. The result is the last item that is not above the key, or
-/// the first item if all are above.
+/// Each slice is shrunk in place so that it begins with its result. The result is the last item whose key is at most
+/// `keys[i]`, or the first item if there is no such item.
 #[inline]
 fn narrow<T, Q: Ord + ?Sized>(nodes: &mut [&[T]], keys: &[&Q], key_of: impl Fn(&T) -> &Q) {
     let mut longest = 0;
     for items in &*nodes {
         prefetch_ends(&items[items.len() / 2]);
-        // The ordinary search that follows compares the last item first.
+        // A later ordinary lookup compares the last item first, so prefetch that too.
         prefetch_ends(&items[items.len() - 1]);
         longest = longest.max(items.len());
     }
@@ -43,7 +45,8 @@ fn narrow<T, Q: Ord + ?Sized>(nodes: &mut [&[T]], keys: &[&Q], key_of: impl Fn(&
 }
 
 impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
-    /// Looks up the first [`BATCH_KEYS_MAX`] keys, and returns their values in the same order.
+    /// Looks up at most [`BATCH_KEYS_MAX`] keys, and returns their values in the same order. Further keys are ignored.
+    /// Missing keys and unused positions are `None`.
     pub(crate) fn get_batch<'k, Q>(
         &self,
         mut keys: impl Iterator<Item = &'k Q>,
@@ -65,7 +68,8 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
             .count();
         let (keys, mut nodes) = (&all[..count], [&*self.root; BATCH_KEYS_MAX]);
         let (mut inner, mut leaves) = ([&[][..]; BATCH_KEYS_MAX], [&[][..]; BATCH_KEYS_MAX]);
-        // All leaves have the same depth, so all searches reach a leaf in the same iteration.
+        // Each iteration descends one level. A node's guide (a summary of its keys) gives the range to search. All
+        // leaves have the same depth, so all searches reach a leaf in the same iteration.
         loop {
             for (at, node) in nodes[..count].iter().enumerate() {
                 match node {

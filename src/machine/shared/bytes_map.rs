@@ -8,11 +8,11 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::ops::RangeBounds;
 
-/// An ordered map that is cloned in constant time, for large numbers of keys that are byte strings. The keys must be
-/// ordered like their bytes. The encoding is the same as that of [`Map`](super::Map).
+/// An ordered map that is cloned in constant time, for large numbers of keys that are byte strings. The `Ord` of the
+/// keys must agree with the order of their bytes. The map is serialized in the same format as [`Map`](super::Map).
 ///
-/// A search reads only a few cache lines of each tree node, even if the keys are long and share a prefix. This costs 6
-/// to 9 bytes of additional memory for each key.
+/// A search reads only a few cache lines of each tree node, even if the keys are long and share a prefix. Compared with
+/// `Map`, this typically costs 6 to 9 more bytes of memory for each key.
 #[derive(Clone, Debug)]
 pub struct BytesMap<K, V> {
     tree: Tree<K, V, PrefixGuide>,
@@ -56,8 +56,8 @@ impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> BytesMap<K, V> {
         self.tree.get_mut(key)
     }
 
-    /// Loads the entries of up to 16 keys into the CPU cache, and returns the values that it finds. See
-    /// [`Map::prefetch`](super::Map::prefetch).
+    /// Loads the entries of up to 16 keys into the CPU cache, and returns the values that it finds. A small map does
+    /// nothing and returns no values. See [`Map::prefetch`](super::Map::prefetch).
     pub fn prefetch<'k, Q>(&self, keys: impl IntoIterator<Item = &'k Q>) -> impl Iterator<Item = &V>
     where
         K: Borrow<Q>,
@@ -98,8 +98,8 @@ impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> BytesMap<K, V> {
         self.tree.take_run(rank, count)
     }
 
-    /// Inserts many entries. This is faster than separate insertions if neighbouring keys come in ascending order,
-    /// because they then share a search.
+    /// Inserts many entries, in any order. This is faster than separate insertions if their keys ascend and no existing
+    /// key lies between them, because they then share a search.
     pub fn insert_run(&mut self, entries: impl IntoIterator<Item = (K, V)>) {
         self.tree.insert_run(entries.into_iter());
     }

@@ -2,11 +2,12 @@
 //!
 //! The bytes of a long key are stored outside its node, so each comparison may cost a cache miss. A `PrefixGuide`
 //! avoids most comparisons. It stores the common prefix of the node's keys, and the *head* of each key, which is the
-//! four bytes after that prefix. The whole guide has the size of three cache lines.
+//! four bytes after that prefix. The whole guide has the size of three cache lines. For example:
 //!
 //! ```text
-//!   keys          pods/web-17c4   pods/web-5a09   pods/web-5a0b
-//!   PrefixGuide   prefix pods/web-      heads  17c4  5a09  5a0b
+//!   keys     pods/web-17c4   pods/web-5a09   pods/web-6a0b
+//!   prefix   pods/web-
+//!   heads             17c4            5a09            6a0b
 //! ```
 
 use core::borrow::Borrow;
@@ -36,6 +37,7 @@ pub(crate) trait MutableGuide<K>: Guide<K> + Clone {
     /// Records a new key at position `at`. Returns `false` if the guide must be rebuilt instead.
     fn try_insert(&mut self, at: usize, key: &K) -> bool;
 
+    /// Records that the key at position `at` was removed.
     fn remove(&mut self, at: usize);
 }
 
@@ -71,8 +73,8 @@ pub(crate) struct PrefixGuide {
 }
 
 impl PrefixGuide {
-    /// Returns the head of `key`. If `key` does not begin with the prefix, returns `Err` with whether it is less or
-    /// greater than the node's keys.
+    /// Returns the head of `key`. If `key` does not begin with the prefix, it lies before or after all keys of the
+    /// node. The result is then `Err(Less)` or `Err(Greater)`.
     #[inline]
     fn head_of(&self, key: &[u8]) -> Result<u32, Ordering> {
         let prefix = &self.prefix[..usize::from(self.prefix_len)];
@@ -82,8 +84,8 @@ impl PrefixGuide {
     }
 }
 
-/// Returns the first four bytes of `rest` as a number. Missing bytes count as zeros, so a smaller key never has a
-/// greater head.
+/// Returns the first four bytes of `rest`, the part of a key after the prefix, as a big-endian number. A shorter `rest`
+/// is padded with zeros, so a smaller key never has a greater head.
 #[inline]
 fn head(rest: &[u8]) -> u32 {
     let short = || core::array::from_fn(|at| rest.get(at).copied().unwrap_or(0));

@@ -8,6 +8,7 @@ use core::ops::{Bound, RangeBounds};
 use core::slice;
 
 impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
+    /// Returns the entries in descending order of their keys.
     pub(crate) fn iter_rev(&self) -> impl Iterator<Item = (&K, &V)> {
         let (mut nodes, mut entries) = (Vec::from([&*self.root]), slice::Iter::default());
         core::iter::from_fn(move || {
@@ -52,7 +53,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         })
     }
 
-    /// Returns an iterator that begins at the first key within the lower bound `start`.
+    /// Returns an iterator over the entries from the lower bound `start` on.
     pub(crate) fn iter_from<Q>(&self, start: Bound<&Q>) -> Iter<'_, K, V, G>
     where
         K: Borrow<Q>,

@@ -18,12 +18,16 @@ pub use bytes_map::BytesMap;
 pub use map::Map;
 pub use prefetch::{prefetch, prefetch_ends};
 
-/// Returns whether this thread is decoding a checkpoint only to verify that it can be decoded. The maps of this module
-/// then discard their entries as they decode them. A large collection that implements `Deserialize` by hand should do
-/// the same, or else the state is in memory twice.
+/// Returns whether this thread is running a *trial*, in which a checkpoint is decoded but the decoded state is not
+/// needed. The main purpose is to verify that a new checkpoint can be decoded.
 ///
-/// This also returns `true` during a second check: after a state was encoded, it is serialized again to find skipped
-/// fields. Without the feature `std`, the result is always `false`.
+/// During a trial, `Map` and `BytesMap` discard their entries as they decode them. A large collection that implements
+/// `Deserialize` by hand should do the same, or else the state is in memory twice.
+///
+/// An implementation of `Serialize` can see `true` as well. After a state was encoded, it is serialized a second time
+/// to detect fields that serde skips, and that pass also counts as a trial.
+///
+/// Without the feature `std`, the result is always `false`.
 #[must_use]
 pub fn is_on_trial() -> bool {
     crate::encoding::trial::is_active()

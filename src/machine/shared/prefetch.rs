@@ -1,16 +1,18 @@
 //! Asks the processor to load memory into its cache, without waiting for the load to finish.
 
+/// The size of a CPU cache line.
 const LINE_BYTES: usize = 64;
 
-/// The number of bytes of a value that are prefetched at most. The processor fetches the rest of a larger value by
+/// The maximum number of bytes of a value that are prefetched. The processor fetches the rest of a larger value by
 /// itself once the value is read sequentially.
 const FETCHED_BYTES_MAX: usize = 512;
 
 /// The size of an `Arc`'s reference counts, which lie just before its value.
 const COUNTS_BYTES: usize = 2 * size_of::<usize>();
 
-/// Starts to load a value into the CPU cache, together with the reference counts that precede it if it is in an `Arc`.
-/// This affects only the speed of later code. See [`Machine::look_ahead`](crate::Machine::look_ahead).
+/// Starts to load a value into the CPU cache. Also loads the bytes just before the value, which hold the reference
+/// counts if the value is in an `Arc`. This affects only the speed of later code. See
+/// [`Machine::look_ahead`](crate::Machine::look_ahead).
 #[inline]
 pub fn prefetch<T: ?Sized>(value: &T) {
     let start = core::ptr::from_ref(value)

@@ -61,8 +61,8 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
 }
 
 impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
-    /// Removes up to `count` entries from a single leaf, beginning with the entry that has this rank within the node,
-    /// and appends them to `taken`. Returns how many were removed.
+    /// Removes up to `count` consecutive entries, and appends them to `taken`. `rank` is the position of the first one
+    /// within this subtree. Stops at the end of that entry's leaf. Returns how many were removed.
     fn drain_leaf(&mut self, mut rank: usize, count: usize, taken: &mut Vec<(K, V)>) -> usize {
         match self {
             Self::Leaf(entries, guide) => {
@@ -96,10 +96,11 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
         }
     }
 
-    /// Inserts further entries right after `key`, until the leaf of `key` is full or `next` returns `None`. Returns how
-    /// many were inserted. `below` is the exclusive upper bound for the keys of this node, if there is one.
+    /// Inserts entries from `next` right after the existing `key`, until its leaf is full or `next` returns `None`.
+    /// Returns how many were inserted. `below` is the exclusive upper bound for the keys of this subtree, if there is
+    /// one.
     ///
-    /// `next` receives a lower bound and an optional upper bound. It returns the next entry only if the entry's key
+    /// `next` receives a lower bound and an optional upper bound. It must return the next entry only if the entry's key
     /// lies strictly between these bounds.
     fn fill_leaf(
         &mut self,

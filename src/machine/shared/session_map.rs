@@ -1,33 +1,29 @@
 //! A map from session ids to values that is quick to search and cheap to clone for a checkpoint.
 //!
-//! The values are stored in chunks, which a clone shares with the original until they change. Session ids are log
-//! indexes, so a new session always has the highest id. Chunks are therefore filled in order, and afterwards only lose
-//! sessions. An empty chunk is removed, and sparse neighbours are merged.
+//! The values are stored in reference-counted chunks of up to 32 sessions. A session's id is the log index at which it
+//! was opened, so a new session has the highest id, and is appended to the newest chunk. When sessions are removed, an
+//! empty chunk is dropped, and a sparse chunk may be merged with the next one.
 //!
-//! ```text
-//!   older    [ 3 * | 97 * ]      the first id of each chunk, and an `Arc` of the chunk
-//!   newest     *                 found without a search; a map with few sessions has no other chunk
-//!              v
-//!            values [ .. ] | ids 160 165 169 ..
-//! ```
+//! A clone shares the chunks with the original, and the first write to a shared chunk copies that chunk. Cloning a map
+//! of 200,000 sessions copies about six thousand pointers, which takes a tenth of a millisecond.
 //!
-//! The first write to a shared chunk copies that chunk. Cloning a map of 200,000 sessions copies about six thousand
-//! pointers, which takes a tenth of a millisecond. In return, a lookup costs only two short searches and three cache
-//! misses. A persistent binary tree of that size would cost a cache miss on each of its 17 or more levels.
+//! A persistent binary tree would be even cheaper to clone, but a lookup could miss the cache on each of its 17 or more
+//! levels. Here a lookup costs about three cache misses: one short search finds the chunk, and another finds the
+//! session in it.
 
 use super::prefetch;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use margay_types::SessionId;
 
-/// The number of sessions in a full chunk. It is small enough that applying one command can afford to copy a chunk, and
-/// large enough that cloning the map is cheap.
+/// The number of sessions in a full chunk. It is small enough that a chunk is cheap to copy, and large enough that a
+/// clone of the map copies few pointers.
 const CHUNK_SESSIONS_MAX: usize = 32;
 
 /// A few sessions with neighbouring ids. Clones of the map share the chunk until one of them changes it.
 ///
-/// `repr(C)` fixes the order of the fields. The pointer to the values is next to the first ids, so that the used part
-/// of a chunk with few sessions fits into one cache line.
+/// `repr(C)` fixes the order of the fields. In a chunk with few sessions, `values` and the ids in use then fit into one
+/// cache line.
 #[derive(Clone, Debug)]
 #[repr(C)]
 struct Chunk<V> {
@@ -70,8 +66,8 @@ pub(crate) struct Slot {
     position: usize,
 }
 
-/// A map with a value for each session, in ascending order of session ids. Cloning it is cheap, so it can be part of
-/// the state that a machine freezes for a checkpoint.
+/// A map with a value for each session, in ascending order of session ids. Cloning it is cheap, so a state machine can
+/// include it in the snapshot for a checkpoint.
 ///
 /// `repr(C)` fixes the order of the fields, so that those needed for lookups come first.
 #[derive(Clone, Debug)]
@@ -180,15 +176,15 @@ impl<V: Clone> SessionMap<V> {
             self.older_chunk_of(id)?
         };
         let ids = self.chunk(chunk).ids();
-        // Sessions that were opened together have consecutive ids, and need no search.
+        // If the chunk's ids are consecutive, the position follows from the id. Try that before searching.
         let guess = usize::try_from(id.number().checked_sub(ids.first()?.number())?).ok();
         let guess = guess.filter(|guess| ids.get(*guess) == Some(&id));
         let position = guess.or_else(|| ids.binary_search(&id).ok())?;
         Some(Slot { chunk, position })
     }
 
-    /// Returns the index of the last older chunk that begins at or before `id`. Before a binary search, it tries the
-    /// index that the chunk would have if all ids were consecutive.
+    /// Returns the index in `older` of the last chunk whose first id is at most `id`. First guesses the index by
+    /// assuming that all ids are consecutive, and falls back to a binary search.
     fn older_chunk_of(&self, id: SessionId) -> Option<usize> {
         let distance = id.number().checked_sub(self.older.first()?.0.number())?;
         let guess = usize::try_from(distance).unwrap_or(usize::MAX) / CHUNK_SESSIONS_MAX;
@@ -257,7 +253,7 @@ impl<V: Clone> SessionMap<V> {
         }
     }
 
-    /// Merges a chunk with the next one if both together fill at most half of a chunk.
+    /// Merges the chunk at index `left` with the next one, if both together fill at most half of a chunk.
     fn merge_with_next(&mut self, left: usize) {
         let Some((_, front)) = self.older.get(left) else {
             return;

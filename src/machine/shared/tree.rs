@@ -1,21 +1,19 @@
 //! The persistent (copy-on-write) B+ tree behind `Map` and `BytesMap`. A clone shares every node with the original, and
-//! a change copies the shared nodes on the path to the changed entry.
+//! a change copies the shared nodes on the path to the changed entry. While no clone exists, changes happen in place.
 //!
-//! ```text
-//!   inner   [ -, c0 | k1, c1 | k2, c2 ]     all keys in child c0 < k1 <= all keys in child c1
-//!                │        │        └─ leaf  [ (key, value) ... ]
-//! ```
+//! The *items* of a leaf are key-value entries. The items of an inner node are its children, each with a *separator
+//! key*. A key belongs to the last child whose separator is not greater than the key. The first child's separator is
+//! ignored: that child takes all keys below the second child's separator.
 //!
-//! Nodes are wide because a state can have millions of keys: a search takes few steps, and a checkpoint reads long runs
-//! of entries. While no clone exists, changes happen in place. Keys that are inserted in ascending order, as when a
-//! checkpoint is restored, fill their nodes completely.
+//! Nodes are wide, because a state machine can store millions of keys. With wide nodes, a search takes few steps, and a
+//! checkpoint reads long runs of entries. Keys that are inserted in ascending order, as when a checkpoint is restored,
+//! fill their nodes completely.
 //!
-//! Each node has a *guide* of type `G`, a summary of its keys that narrows a search: see `guide.rs`.
+//! Each node has a *guide* of type `G`. A guide is a summary of the node's keys, from which a search gets a range of
+//! candidate positions: see `guide.rs`.
 //!
 //! Invariants:
 //! * All leaves have the same depth, and only an empty tree has an empty node.
-//! * Searches ignore the separator key (`from`) of a node's first child. Every key below the separator of the second
-//!   child belongs to the first child.
 //! * The guide of a node matches the node's current keys.
 
 use crate::shared::guide::{Guide, MutableGuide, NODE_MAX};
@@ -58,7 +56,7 @@ struct InsertResult<K, V, G> {
     split: Option<Child<K, V, G>>,
 }
 
-/// Clones a node with full capacity, because a node is cloned only when it is about to change.
+/// Clones a node with capacity for `NODE_MAX` items, because a node is normally cloned in order to be changed.
 impl<K: Clone, V: Clone, G: Clone> Clone for Node<K, V, G> {
     fn clone(&self) -> Self {
         match self {
@@ -148,6 +146,8 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         Some(value)
     }
 
+    /// Shortens the tree after a removal: replaces the root with its only child, until the root is a leaf or has
+    /// several children.
     #[inline]
     pub(super) fn collapse_root(&mut self) {
         while let Node::Inner(children, _) = &*self.root
@@ -219,13 +219,14 @@ where
     }
 }
 
-/// Returns the number of leading items for which `is_before` holds, like `partition_point`. `K` is the type of the
-/// keys.
+/// Returns the number of leading items for which `is_before` holds, like `partition_point`.
 ///
-/// If `K` needs no drop, the keys are assumed to be plain numbers, and this scans linearly. Otherwise it does a binary
-/// search. The scan is faster for removals, which use this function: removed keys are mostly old, so their nodes are
-/// not in the CPU cache. Each step of a binary search would wait for a cache miss, whereas the cache misses of a scan
-/// overlap.
+/// The key type `K` selects the method. Keys that need no drop are assumed to be plain numbers, and are scanned
+/// linearly. The scan tests every second item, and then the one item that is still in doubt. Other keys get a binary
+/// search.
+///
+/// Removals use this function. They mostly remove old keys, whose nodes are not in the CPU cache. A scan is faster
+/// there because its cache misses overlap, whereas a binary search waits for one miss after another.
 fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     if core::mem::needs_drop::<K>() {
         return items.partition_point(is_before);
@@ -272,6 +273,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
         Self::Inner(children, guide)
     }
 
+    /// Returns the number of items in this node, not the number of entries in its subtree.
     fn len(&self) -> usize {
         match self {
             Self::Leaf(entries, _) => entries.len(),
@@ -388,7 +390,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
         }
     }
 
-    /// Merges the right sibling `next`, whose separator key is `from`, into this node.
+    /// Merges `next`, the right sibling, into this node. `from` is the sibling's separator key in the parent.
     fn absorb(&mut self, from: K, next: Self) {
         match (self, next) {
             (Self::Leaf(entries, guide), Self::Leaf(after, _)) => {

@@ -43,8 +43,8 @@ where
         formatter.write_str("a map")
     }
 
-    /// Inserts the entries one by one, without trusting the length that the input announces. Discards them instead
-    /// during a trial, which only checks that a checkpoint decodes.
+    /// Inserts the entries one by one, without trusting the length that the input announces. If `trial::is_active`, the
+    /// caller only checks that a checkpoint decodes, so the entries are discarded.
     fn visit_map<A: MapAccess<'de>>(mut self, mut pairs: A) -> Result<Self, A::Error> {
         while let Some((key, value)) = pairs.next_entry()? {
             if !trial::is_active() {

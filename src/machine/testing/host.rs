@@ -3,8 +3,8 @@
 //! The test `Host` wraps the real `Host` that runs machines in a server, and turns method calls into committed log
 //! entries. *Log time*, the machine's clock, advances only when the test says so.
 //!
-//! A machine can *keep* log entries, so that their data need not go into its checkpoints. To *rebuild* the machine is
-//! to restore it from a checkpoint and from its kept entries, as a restart would.
+//! A machine can *keep* log entries, so that their data need not go into its checkpoints. Kept entries are also called
+//! *live*. To *rebuild* the machine is to restore it from a checkpoint and from its kept entries, as a restart would.
 
 use crate::encoding::codec::{Decode, Encode};
 use crate::entries::command_header::CommandHeader;
@@ -86,8 +86,8 @@ pub struct Host<M> {
     clients: u64,
     /// The encoded events that each session has received, and that the test has not taken yet.
     received: BTreeMap<SessionId, Vec<Vec<u8>>>,
-    /// The log time and payload of each entry that the machine keeps, for rebuilds. Released entries stay here until
-    /// the next `rebuild`.
+    /// The log time and payload of each entry that the machine keeps, for rebuilds. An entry that the machine no longer
+    /// keeps stays here until the next `rebuild`.
     log: BTreeMap<Index, (LogTime, Vec<u8>)>,
     /// Whether the machine is rebuilt after each log entry.
     is_rebuilding: bool,
@@ -110,7 +110,7 @@ impl<M: Operations> Host<M> {
         Self::with_options(&[])
     }
 
-    /// Creates a group with these options.
+    /// Creates a group with the machine options `options`.
     #[must_use]
     pub fn of(options: &M::Options) -> Self
     where
@@ -130,8 +130,9 @@ impl<M: Operations> Host<M> {
         Self::of_version(M::VERSION, options)
     }
 
-    /// Creates a group in which this version of the machine is in force. `options` are in the encoding of that version.
-    /// If they are empty, the default applies. Commands whose [`crate::Apply::SINCE`] is a later version are refused.
+    /// Creates a group that runs version `version` of the machine. `options` must be encoded as that version expects,
+    /// or be empty to select the default options. The group refuses commands whose [`crate::Apply::SINCE`] is a later
+    /// version.
     ///
     /// # Panics
     /// If the machine does not support the version, or does not accept the options.
@@ -167,8 +168,8 @@ impl<M: Operations> Host<M> {
         self.now = self.now.plus_ns(nanoseconds);
     }
 
-    /// Advances log time (the machine's clock) as in a real group. Unlike `advance`, this applies a tick at the
-    /// deadline of each timer, so that the timer fires. Sessions do not expire by themselves.
+    /// Lets `time` pass on the machine's clock, and fires the timers that become due. Unlike `advance`, this calls
+    /// `tick` at the deadline of each timer. Sessions do not expire by themselves.
     pub fn pass(&mut self, time: Duration) {
         let begin = self.now;
         self.advance(time);
@@ -211,7 +212,7 @@ impl<M: Operations> Host<M> {
         timers.map(|timer| timer.key).collect()
     }
 
-    /// Returns a session that was not open when the last entry tried to publish to it, if there is one.
+    /// If the last entry tried to publish an event to a session that was not open, returns that session.
     pub(super) fn missed_receiver(&self) -> Option<SessionId> {
         self.answers.effects.side.publications.missed
     }
@@ -252,22 +253,23 @@ impl<M: Operations> Host<M> {
         self.apply(Input::Tick);
     }
 
-    /// Simulates a restore from a backup or a forced recovery that has lost no entries. The [`crate::Context::serial`]
-    /// of the next entry jumps to a higher range.
+    /// Simulates a disaster recovery in which no entries were lost. A real one is a restore from a backup, or a forced
+    /// recovery. The [`crate::Context::serial`] of the next entry jumps to a higher range.
     pub fn recover(&mut self) {
         self.host.on_recovered(1);
     }
 
-    /// Sets the cluster version, to test a machine in a cluster whose upgrade is not finalized.
+    /// Sets the version of the cluster's behaviour, which the type `Rules` represents. Use this to test a machine in a
+    /// cluster whose upgrade is not finalized.
     #[doc(hidden)]
     pub fn set_rules(&mut self, rules: Rules) {
         self.host.rules = rules;
     }
 
-    /// Puts the newest version of the machine in force, as `margay upgrade finalize` does.
+    /// Raises the group to the newest version of the machine, as `margay upgrade finalize` does.
     ///
     /// # Panics
-    /// If the newest version is already in force, or does not accept the options of the group.
+    /// If the group already runs the newest version, or if that version does not accept the group's options.
     pub fn raise(&mut self) {
         let (from, to) = (self.version(), M::VERSION);
         assert!(from < to, "version {to} is in force already");
@@ -293,7 +295,7 @@ impl<M: Operations> Host<M> {
         Ok(())
     }
 
-    /// Returns the version of the machine that is in force.
+    /// Returns the version of the machine that the group runs.
     pub(super) fn version(&self) -> u32 {
         self.host.machine().1
     }
@@ -310,7 +312,8 @@ impl<M: Operations> Host<M> {
         C::Output::decode(&bytes).expect("an output decodes as its own type")
     }
 
-    /// Applies a command of the consistency level `None`, which has no session, and returns its output.
+    /// Applies a *loose* command, and returns its output. A loose command is sent without a session (the consistency
+    /// level `None`).
     ///
     /// # Panics
     /// If the machine does not set `TAKES_LOOSE_COMMANDS`, or if there is no output.
@@ -320,6 +323,7 @@ impl<M: Operations> Host<M> {
         C::Output::decode(&bytes).expect("the command has an output")
     }
 
+    /// Applies an already encoded command without a session, and returns its encoded output.
     pub(super) fn apply_loose(&mut self, drawn: &Drawn<M>) -> Vec<u8> {
         let mut payload = CommandHeader::without_session(drawn.operation)
             .bytes()
@@ -350,7 +354,8 @@ impl<M: Operations> Host<M> {
         inspect(Q::Output::decode(&answer).expect("an answer decodes as its own type"))
     }
 
-    /// Returns the indexes of the log entries that the machine keeps (see `ApplyKept`), in ascending order.
+    /// Returns the indexes of the *live* log entries, in ascending order. These are the entries that the machine keeps:
+    /// see `ApplyKept`.
     #[must_use]
     pub fn live(&self) -> Vec<Index> {
         let entries = self.host.live().into_iter();
@@ -358,7 +363,8 @@ impl<M: Operations> Host<M> {
         entries.map(|entry| entry.index).collect()
     }
 
-    /// Returns the parts of the entry at `index` that the machine keeps, in ascending order.
+    /// Returns the numbers of the parts that the machine keeps of the entry at `index`, in ascending order. A command
+    /// that carries several items can be kept in parts, which are released separately.
     #[must_use]
     pub fn live_parts(&self, index: Index) -> Vec<u16> {
         let live = self.host.live().filter(|live| live.get(index).is_some());
@@ -399,6 +405,8 @@ impl<M: Operations> Host<M> {
             .retain(|index, _| live.is_some_and(|live| live.get(*index).is_some()));
     }
 
+    /// Returns a new host that is restored from a checkpoint of this one and from the kept entries. Panics if its
+    /// digest differs.
     pub(super) fn rebuilt_copy(&self) -> crate::host::host::Host {
         let frozen = self
             .host
@@ -426,6 +434,7 @@ impl<M: Operations> Host<M> {
         view.map_or(SequenceNumber::new(1), |view| view.applied.next())
     }
 
+    /// Applies the already encoded command `drawn` in `session`, under the given sequence number.
     pub(super) fn call_drawn(
         &mut self,
         session: SessionId,
@@ -446,8 +455,8 @@ impl<M: Operations> Host<M> {
             .filter(|answer| answer.recipient == wanted);
         let answer = found.next().expect("every command is answered");
         if answer.code == Code::Output {
-            // A repeated sequence number gets the cached output of the first command with that number, which may have a
-            // different type.
+            // A repeated sequence number gets the cached output of the earlier command, which may have a different
+            // type. So check only outputs that the entry just applied has produced.
             assert!(
                 answer.index < self.host.applied_index() || (drawn.is_output)(answer.output),
                 "the output of command {} does not read back",
@@ -459,6 +468,8 @@ impl<M: Operations> Host<M> {
         }
     }
 
+    /// Applies a command as the next entry. If the machine may keep commands of this operation, also stores the payload
+    /// in `log`. Otherwise decodes it as an ordinary entry, where 3 is the entry kind of a command.
     fn apply_command(&mut self, operation: OperationId, payload: Vec<u8>) {
         if !self.host.keeps(operation) {
             self.apply(Input::decode(3, &payload).expect("it was checked before"));
@@ -480,6 +491,7 @@ impl<M: Operations> Host<M> {
         index
     }
 
+    /// Collects the events that the entry has published, and rebuilds the machine if `is_rebuilding` is set.
     fn after_apply(&mut self, applied: Result<(), Stopped>) {
         applied.unwrap_or_else(|stopped| panic!("the host has stopped: {stopped:?}"));
         for &(session, number) in self.answers.events() {
@@ -516,6 +528,7 @@ pub(super) fn answer<M>(
     answer
 }
 
+/// Decodes `payload` as a command entry that the machine may keep.
 fn keeping_entry(index: Index, time: LogTime, payload: &[u8]) -> KeepingEntry<'_> {
     let bytes = u32::try_from(payload.len()).expect("a command is smaller than 4 GiB");
     KeepingEntry::decode((index, time, TERM), (0, bytes), payload).expect("it was checked before")

@@ -1,12 +1,13 @@
 //! Checks with random steps that a state machine obeys the basic law of replication: replicas that apply the same
 //! entries are equal.
 //!
-//! Two hosts run the machine and take the same steps. One of them is often *rebuilt* as after a restart, from a
-//! checkpoint and from the log entries that the machine has asked to keep. A difference between the hosts reveals
-//! nondeterminism, or state that a restart would lose.
+//! Two hosts run the machine and take the same steps. One of them is often *rebuilt*, as after a restart: it is
+//! restored from a checkpoint and from the log entries that the machine has asked to keep. A difference between the
+//! hosts reveals nondeterminism, or state that a restart would lose.
 //!
-//! A run also simulates that an operator recovers the group by force. Each recovery begins a new *era*, in which
-//! `Context::serial` jumps to a higher range.
+//! A run also simulates forced recoveries by an operator. Each recovery begins a new *era*. `Context::serial`, the
+//! number by which a machine identifies an entry, equals the log index in the first era, and jumps to a higher range in
+//! each later one.
 
 use crate::entries::limits::TIMER_NS_MAX;
 use crate::guard;
@@ -39,7 +40,8 @@ const QUERIES_PER_INDEX: usize = 2;
 /// The part of a failure message that names the usual causes of nondeterminism.
 const NONDETERMINISM: &str = "it uses the order of a hash map, a clock or a random number";
 
-/// A hint that is added to a failure message after a new era has begun, about a common mistake in `reinstate`.
+/// A hint about a common mistake: using `Context::serial` while a kept entry is replayed. It is added to the failure
+/// message of a machine that keeps entries, if the run has had a recovery.
 const LOST_SERIAL: &str = ". A new era has begun, so `context.serial()` is no longer the index: a kept command must \
                            store its serial in the residual";
 
@@ -57,8 +59,8 @@ pub fn seeds(count: u64) -> core::ops::Range<u64> {
 /// with one of them and upgrade to the newest.
 ///
 /// # Panics
-/// If the types have flaws, which the message lists. Also if a run fails or the machine panics, in which case the
-/// message names the seed.
+/// If the encoding cannot represent a type. The message then lists the flaws. Also panics if a run fails or the machine
+/// panics. The message then names the seed.
 pub fn check<M: Workload>(seeds: impl IntoIterator<Item = u64>) {
     let types = Types::of::<M>(guard::catch);
     let flaws: Vec<String> = types.flaws().iter().map(ToString::to_string).collect();
@@ -120,6 +122,8 @@ impl<M: Workload> Run<M> {
         }
     }
 
+    /// Takes all steps of the run. Sets `is_later_era` at the first recovery, so that the caller learns of it even if
+    /// the run panics.
     fn run_steps(&mut self, is_later_era: &mut bool) {
         let raised_at = self.random.below(STEPS_PER_SEED);
         for step in 0..STEPS_PER_SEED {
@@ -153,8 +157,8 @@ impl<M: Workload> Run<M> {
         self.end_sessions();
     }
 
-    /// Occasionally changes the options, but only once the newest version is in force. An older version may be unable
-    /// to decode the current type of the options.
+    /// Occasionally changes the options, but only once the group runs the newest version of the machine. An older
+    /// version may be unable to decode the current type of the options.
     fn alter_now_and_then(&mut self) {
         if self.running.version() == M::VERSION
             && self.options_random.below(STEPS_PER_ALTER) == 0
@@ -181,7 +185,8 @@ impl<M: Workload> Run<M> {
         );
     }
 
-    /// Closes all sessions, and fires the remaining timers.
+    /// Closes all sessions, and fires the remaining timers. Asserts that none remain if the machine sets
+    /// `TIMERS_END_WITH_SESSIONS`.
     fn end_sessions(&mut self) {
         for session in core::mem::take(&mut self.sessions) {
             self.on_both(|host| host.close(session));
@@ -228,6 +233,7 @@ impl<M: Workload> Run<M> {
         }
     }
 
+    /// Asserts that the last entry did not publish an event to a session that has ended.
     fn require_open_receivers(&self) {
         if let Some(session) = self.running.missed_receiver() {
             panic!(
@@ -236,6 +242,7 @@ impl<M: Workload> Run<M> {
         }
     }
 
+    /// Advances the clock by less than 400 ms, and takes one random action. Most actions are commands.
     fn step(&mut self) {
         let elapsed = Duration::from_millis(self.random.below(400));
         self.on_both(|host| host.advance(elapsed));
@@ -264,6 +271,7 @@ impl<M: Workload> Run<M> {
         }
     }
 
+    /// Takes `step` on both hosts, and then runs the checks that follow each entry.
     fn on_both(&mut self, step: impl Fn(&mut Host<M>)) {
         step(&mut self.running);
         step(&mut self.rebuilt);
@@ -297,6 +305,8 @@ impl<M: Workload> Run<M> {
         });
     }
 
+    /// Applies a random command in a random session on both hosts, and compares the results. One time in five, then
+    /// sends another random command under the same sequence number, which must return the first result.
     fn apply_command(&mut self) {
         if self.sessions.is_empty() {
             return;

@@ -9,8 +9,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 /// Generates a test that fails when the id or the encoding of a published operation changes. Old clients and old logs
-/// still rely on both. List outputs and events as `value`. For a new line, begin with `""` as the expected text: the
-/// failure message shows the text to fill in.
+/// still rely on both.
+///
+/// Each line has a keyword, a sample, and the expected text. The keyword is `command`, `query`, or `value` for an
+/// output or an event. The text is the operation's id, if any, followed by the encoding in hexadecimal. When you add a
+/// line, first write `""` as its text: the failure message shows the text to fill in.
 ///
 /// ```text
 /// wire_snapshot! { published_bytes_stay for Counter {

@@ -16,8 +16,8 @@ pub trait Workload: Operations {
     /// Generates the next command. Use few distinct keys and values, so that commands often affect each other.
     fn draw(random: &mut Random) -> Drawn<Self>;
 
-    /// Generates the next command while `version`, an older version of the machine, is in force. Implement this if a
-    /// later version has added commands, because a group refuses those until their version is in force.
+    /// Generates the next command while the group still runs `version`, an older version of the machine. Implement this
+    /// if a later version has added commands, because the group refuses those until it is upgraded.
     fn draw_old(version: u32, random: &mut Random) -> Drawn<Self> {
         let _ = version;
         Self::draw(random)
@@ -33,22 +33,23 @@ pub trait Workload: Operations {
         }
     }
 
-    /// Generates new options. A run occasionally switches to them, if [`Machine::may_alter`](crate::Machine::may_alter)
-    /// allows it. Choose limits that are low enough for commands to reach. By default the options never change.
+    /// Generates new options for the machine. `check` occasionally switches to them, if
+    /// [`Machine::may_alter`](crate::Machine::may_alter) allows it. If the options contain limits, choose them low
+    /// enough that the generated commands reach them. By default the options never change.
     fn draw_options(random: &mut Random) -> Option<Self::Options> {
         let _ = random;
         None
     }
 
-    /// Generates a query, to which the running machine and a machine rebuilt from a checkpoint must give the same
-    /// answer. By default no queries are run.
+    /// Generates a query. `check` requires the same answer from the running machine and from a copy that is rebuilt
+    /// from a checkpoint. By default no queries are run.
     fn draw_query(&self, random: &mut Random) -> Option<DrawnQuery<Self>> {
         let _ = random;
         None
     }
 }
 
-/// An encoded command that a `Workload` has generated.
+/// An encoded command that a `Workload` has generated ("drawn"). `DrawnQuery` wraps this type to hold a query.
 pub struct Drawn<M> {
     pub(super) operation: OperationId,
     pub(super) bytes: Vec<u8>,
@@ -116,14 +117,14 @@ pub struct Past<'a, M> {
 }
 
 impl<M: Operations> Past<'_, M> {
-    /// Returns the version of the machine that is in force. Do not generate commands that a later version has added.
+    /// Returns the version of the machine that the group runs. Do not generate commands that a later version has added.
     #[must_use]
     pub fn version(&self) -> u32 {
         self.version
     }
 
-    /// Returns the session that will send the command. The session may already have ended. Returns `None` for a command
-    /// of the consistency level `None`.
+    /// Returns the session that will send the command. The session may already have ended. Returns `None` if the
+    /// command will be sent without a session.
     #[must_use]
     pub fn session(&self) -> Option<SessionId> {
         self.session

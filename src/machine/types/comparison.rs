@@ -1,8 +1,10 @@
 //! Checks whether the types of this binary decode the bytes of older types with their original meaning.
 //!
-//! The check compares two *shapes*, which describe the structure of a state machine's types. The encoding identifies
-//! fields and variants by position and not by name, so renaming them is harmless. But if a name appears at a different
-//! position than before, the field or variant has moved, and old bytes would be misread.
+//! The check compares two *shapes*. A shape describes a state machine's types as a graph with one node for each type.
+//! Its *roots* are the types that the machine uses directly, each in a *role* such as command, output or state.
+//!
+//! The encoding identifies fields and variants by position and not by name, so renaming them is harmless. But if a name
+//! appears at a different position than before, the field or variant has moved, and old bytes would be misread.
 
 use crate::types::shape::{BYTES, ENUM, LIST, Node, Role, STRUCT, Shape, Variant};
 use alloc::collections::BTreeSet;
@@ -25,9 +27,8 @@ pub struct Comparison {
     pub(crate) new_variants: Vec<(String, usize)>,
 }
 
-/// Compares the shape `new` with the older shape `old`. A type of `old` is skipped unless `is_compared` accepts its
-/// role (command, state and so on). `old` is `None` if it could not be decoded, which is reported as an incompatible
-/// change.
+/// Compares the shape `new` with the older shape `old`. Only those roots of `old` whose role `is_compared` accepts are
+/// checked. Pass `None` if the older shape could not be decoded: that is reported as an incompatible change.
 pub(crate) fn compare(
     old: Option<&Shape>,
     new: &Shape,
@@ -88,6 +89,7 @@ fn is_well_formed(shape: &Shape) -> bool {
     numbers.all(|it| it < shape.nodes.len())
 }
 
+/// The state of a traversal of both shapes side by side.
 struct Walk<'a> {
     old: &'a Shape,
     new: &'a Shape,
@@ -95,12 +97,15 @@ struct Walk<'a> {
     role: Role,
     /// The pairs of an old and a new node index that were already compared.
     seen: BTreeSet<(usize, usize)>,
-    /// The pairs of an old and a new node that are still to be compared, each with the path of its field for messages.
+    /// The pairs that are still to be compared: the old node index, the new node index, and the field path that
+    /// messages show.
     pending: Vec<(usize, usize, String)>,
     found: Comparison,
 }
 
 impl Walk<'_> {
+    /// Compares the old node at index `before` with the new node at index `now`. `at` is the field path for messages.
+    /// Adding or removing a single-field wrapper struct is compatible.
     fn compare_nodes(&mut self, before: usize, now: usize, at: &str) {
         let (old, new) = (&self.old.nodes[before], &self.new.nodes[now]);
         let is_named = !old.name.is_empty() && !new.name.is_empty();
@@ -126,6 +131,8 @@ impl Walk<'_> {
         }
     }
 
+    /// Compares the variants of two nodes of the same kind. A struct counts as one variant. Appending variants is
+    /// compatible, unless an existing variant has also changed its name.
     fn compare_variants(&mut self, old: &Node, new: &Node, at: &str) {
         let names = |node: &Node| Vec::from_iter(node.variants.iter().map(|it| it.name.clone()));
         let (old_names, new_names) = (names(old), names(new));
@@ -163,6 +170,8 @@ impl Walk<'_> {
         }
     }
 
+    /// Compares the fields of two variants, and queues their types for comparison. A field list may be incomplete, so
+    /// different lengths are a break only if the shorter list is known to be complete (`is_whole`).
     fn compare_fields(&mut self, old: &Variant, new: &Variant, at: &str) {
         let names =
             |variant: &Variant| Vec::from_iter(variant.fields.iter().map(|it| it.0.clone()));
@@ -213,20 +222,22 @@ fn only_field(node: &Node) -> Option<usize> {
     }
 }
 
-/// Returns whether `wrapper` may be treated as a wrapper around `other`. That is not so if both are structs with the
-/// same name: they are then the same struct, which has gained or lost fields.
+/// Returns whether the single-field struct `wrapper` may be treated as a wrapper around `other`. Returns `false` if
+/// `other` is a struct with the same name, because that is the same struct with fields added or removed.
 fn may_unwrap(wrapper: &Node, other: &Node) -> bool {
     other.form != STRUCT || wrapper.name != other.name
 }
 
-/// Returns whether `node` is a byte string or a list of `u8`. Both have the same encoding.
+/// Returns whether `node` is a byte string or a list of `u8`. Both have the same encoding. A list's node holds the
+/// element type in its second variant.
 fn are_bytes(shape: &Shape, node: &Node) -> bool {
     let item = || node.variants.get(1)?.fields.first()?.1;
     node.form == BYTES
         || (node.form == LIST && item().is_some_and(|it| shape.nodes[it].form == "u8"))
 }
 
-/// Describes the first name that occurs in both lists but at different positions, if there is one.
+/// Describes the first name that occurs in both lists but at different positions, if there is one. `part` is the word
+/// for the message: "field" or "variant".
 fn find_moved(old: &[String], new: &[String], part: &str) -> Option<String> {
     old.iter()
         .enumerate()

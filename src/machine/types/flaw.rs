@@ -25,15 +25,20 @@ pub(crate) enum FlawCause {
     SkipIf {
         field: &'static str,
     },
+    /// `serde(skip)` on a variant has shifted the indexes of later variants. `before` names one of these later
+    /// variants.
     SkippedVariant {
         before: &'static str,
     },
+    /// A field is skipped in only one direction, by `skip_serializing` or `skip_deserializing`.
     SkippedField,
     /// A value does not survive encoding and decoding, and no known attribute explains that.
     RoundTripMismatch,
     /// The type's `Serialize` implementation fails with this message.
     Unwritable(String),
+    /// The type is a hash map or hash set, whose order differs between processes.
     Unordered,
+    /// `restore_old` cannot read the state that `write_old` writes for this older version of the machine.
     OldState {
         version: u32,
     },

@@ -6,13 +6,15 @@
 //! * A type that has changed misreads old bytes. This module records the structure of the types, called their *shape*,
 //!   and compares it with the shape from an older binary.
 //!
-//! ```text
-//!   type ── sampling: its Deserialize builds a value of each variant ──> shape ── comparison ──> additions, breaks
-//!                 └── retracing: its Serialize walks these values, which must also decode again ──> flaws
-//! ```
+//! The work has three steps:
 //!
-//! `interface::inspector` runs these steps for all types of a machine. `host::type_state` holds the shape that a group
-//! has stored, and decides which operations the group admits.
+//! 1. `sampling` uses a type's `Deserialize` to build a sample value of each variant. This reveals the shape.
+//! 2. `retracing` walks through each sample with the type's `Serialize`, to find flaws.
+//! 3. `comparison` lists the compatible and the incompatible differences between two shapes.
+//!
+//! `interface::inspector` runs the first two steps for the types of a machine, and checks that the encoded samples
+//! decode again. `host::type_state` holds the shape that a Raft group has stored, and decides which operations the
+//! group admits.
 
 #![cfg_attr(
     not(feature = "postcard"),

@@ -1,7 +1,8 @@
-//! A serde `Serializer` that walks through a value without writing anything.
+//! A serde `Serializer` that walks through ("retraces") a value without writing anything.
 //!
-//! It fails at the first *flaw*, which is a part that the real encoding would write incorrectly, such as a field that
-//! `skip_serializing_if` omits. It can also record the enums and structs that it passes.
+//! It fails at the first *flaw*: a part of the value that Margay's encoding cannot represent. For example, the encoding
+//! has no field names, so a field that `skip_serializing_if` omits would shift all later fields. The walk can also
+//! record the enums and structs that it passes.
 
 use alloc::vec::Vec;
 
@@ -23,9 +24,9 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Creates a trace for the state in a checkpoint, which tolerates skipped fields at the very end. Such fields are
-    /// harmless: the decoder runs out of bytes, and either treats the fields as missing or fails. It cannot produce a
-    /// wrong state.
+    /// Creates a trace that tolerates skipped fields at the very end of the value. It is used for the state in a
+    /// checkpoint. Such fields cannot lead to a wrong state: the decoder runs out of bytes, and either treats the
+    /// fields as missing or fails.
     pub(crate) fn allowing_short_end() -> Self {
         Self {
             allows_short_end: true,
@@ -88,6 +89,7 @@ mod through_serde {
         }
     }
 
+    /// Implements the `Serializer` methods for values that have no parts, and so cannot have a flaw.
     macro_rules! plain {
         ($($serialize:ident $type:ty;)*) => { $(
             #[inline]
@@ -167,6 +169,8 @@ mod through_serde {
             self.on_enum(name, number, variant).follow(value)
         }
 
+        /// Fails if the length is unknown, because the encoding writes it first. `serde(flatten)` causes this, by
+        /// serializing a struct as a map of unknown length.
         #[inline]
         fn serialize_seq(self, count: Option<usize>) -> Result<Self, Flaw> {
             count.map(|_| self).ok_or(Flaw::new("", FlawCause::Flatten))
@@ -215,6 +219,8 @@ mod through_serde {
         }
     }
 
+    /// Implements serde's traits for compound values, by walking through each element. The method after a `;` is the
+    /// one that serde calls for a skipped field.
     macro_rules! parts {
         ($($trait:ident { $($serialize:ident($($key:ty)?)),+ $(; $skip:ident)? })*) => { $(
             impl ser::$trait for &mut Trace {

@@ -4,14 +4,18 @@
 //! answers these requests with made-up values, and records each type that it meets as a `Node`. `sampling_serde`
 //! connects it to serde.
 //!
-//! * A *run* is one attempt to build a sample.
-//! * A *route* is a sequence of variants and fields that leads from the root type to one variant of a nested type. A
-//!   run follows its route in order to reach that variant.
-//! * A *choice* is the variant or sample value that is used for a node.
+//! Every compound type is treated like an enum. A struct has one variant. An option, a list or a map has two: empty and
+//! non-empty.
 //!
-//! For a node that is off the route, the sampler takes the choice that has worked before. If there is none, it tries
-//! the choices one after another in repeated runs. In this way it gets past recursive types, and past types that reject
-//! some values.
+//! * A *run* is one attempt to build a sample.
+//! * A *choice* is the variant that a run uses for a compound type, or the sample value that it uses for a primitive
+//!   type.
+//! * A *route* steers a run from the root type to a nested type. It alternates between variant indexes and field
+//!   indexes. For example, `[2, 0, 1]` means: take variant 2 of the root, and in its field 0 take variant 1.
+//!
+//! For a node that is off the route, the sampler normally takes the choice that has worked before. If there is none,
+//! repeated runs try the choices one after another. In this way the sampler gets past recursive types, and past types
+//! that reject some values.
 
 use crate::types::flaw::{Flaw, FlawCause};
 use crate::types::shape::{BYTES, ENUM, LIST, MAP, Node, OPTION, STRUCT, TEXT, Variant};
@@ -48,8 +52,8 @@ struct NodeChoices {
 pub struct Sampler {
     nodes: Vec<Node>,
     node_choices: Vec<NodeChoices>,
-    /// Maps each type to its index in `nodes`. The key consists of the type's form (such as struct or list), its name,
-    /// and the type name of its serde visitor.
+    /// Maps each type to its index in `nodes`. The key has three parts: the type's form (such as struct or list), the
+    /// type's name, and the name of its serde visitor type.
     node_indexes: BTreeMap<(&'static str, &'static str, &'static str), usize>,
     pub(crate) exploration: Exploration,
     run: Run,
@@ -58,35 +62,36 @@ pub struct Sampler {
 /// The findings of all runs for one root type, such as a command or the state.
 #[derive(Default)]
 pub(crate) struct Exploration {
-    /// The indexes of the nodes, in the order in which they were met, each with the route to it. A route alternates
-    /// between the index of a variant and the index of a field.
+    /// The index of each node that was met, with the route to it, in order of discovery.
     pub(crate) routes: Vec<(usize, Vec<usize>)>,
     pub(crate) flaws: Vec<Flaw>,
     /// Whether a type was met inside a value of the same type.
     pub(crate) is_recursive: bool,
 }
 
+/// The state of one attempt to build a sample.
 #[derive(Default)]
 struct Run {
     route: Vec<usize>,
-    /// Whether the run prefers values that are not empty or zero when it is off the route.
+    /// Whether nodes off the route prefer non-empty and non-zero values.
     prefers_nonempty: bool,
-    /// The stack of the values that are under construction, outermost first. Each item is the index of the value's
-    /// node, of its variant, and of its current field.
+    /// The values that are under construction, outermost first, each as (node index, choice, index of the current
+    /// field). The field index is `usize::MAX` until the first field begins.
     open: Vec<(usize, usize, usize)>,
     /// The number of leading items of `open` that are on the route.
     on_route: usize,
     /// The number of values that this run has begun.
     values: usize,
-    /// Whether the run has failed in a way that makes a node try its next choice in the next run.
+    /// Whether a node has moved on to its next choice, because its value could not be built in this run.
     has_new_choice: bool,
-    /// The node and the chosen variant of each enum in the sample.
+    /// The node index and the chosen variant of each enum in the sample.
     enums: Vec<(usize, usize)>,
     /// The name of the type whose value is built next.
     type_name: &'static str,
 }
 
 impl Sampler {
+    /// Begins a run that follows `route`. `type_name` is the name of the root type.
     pub(crate) fn begin(
         &mut self,
         route: &[usize],
@@ -118,12 +123,15 @@ impl Sampler {
             .map(|(node, variant)| (&*self.nodes[*node].name, *variant))
     }
 
-    /// Records the name that `Serialize` has reported for the variant of the enum at `position` in the last sample.
+    /// Records `name` as the name of a variant that the last sample contains. `position` is an index into the sequence
+    /// that `enums` returns.
     pub(crate) fn name_variant(&mut self, position: usize, name: &str) {
         let (node, variant) = self.run.enums[position];
         self.nodes[node].variants[variant].name = name.to_string();
     }
 
+    /// Returns the recorded nodes. Fills in an enum's variant names from the list that `Deserialize` gave, unless
+    /// aliases make that list longer than the enum.
     pub(crate) fn into_nodes(mut self) -> Vec<Node> {
         for (node, node_choices) in self.nodes.iter_mut().zip(&self.node_choices) {
             if node.variants.len() == node_choices.listed.len() {
@@ -136,8 +144,11 @@ impl Sampler {
         self.nodes
     }
 
-    /// Begins a value of the type that `key` identifies. Returns the index of the variant or sample value to use. Fails
-    /// if the run would recurse endlessly, has too many values, or has no such choice.
+    /// Begins a value of the type that `key` identifies (see `node_indexes`), and returns the choice to use for it. For
+    /// an enum, `listed` has the variant names.
+    ///
+    /// Fails if the run would recurse endlessly, if it exceeds `VALUES_MAX`, or if the type does not have the selected
+    /// choice.
     pub(crate) fn enter(
         &mut self,
         key: (&'static str, &'static str, &'static str),
@@ -193,8 +204,11 @@ impl Sampler {
         self.run.type_name = type_name;
     }
 
-    /// Ends a value, and updates the choice of its node depending on whether the value could be built (`is_made`).
-    /// `names` are the names of its fields, including their aliases.
+    /// Ends a value. `is_made` says whether it could be built. `names` are the names of its fields, including their
+    /// aliases.
+    ///
+    /// Until the node has a choice that works, this also updates its choice: a success can settle it, and a failure can
+    /// move it on to the next one.
     pub(crate) fn leave(&mut self, is_made: bool, names: &[&str]) {
         let run = &mut self.run;
         let (number, choice, _) = run.open.pop().expect("it was entered");
@@ -238,18 +252,18 @@ impl Sampler {
         self.node_choices[number].choices = variant;
     }
 
-    /// Records a flaw of the current type, and ends the run. Called when the type asks for information that the
-    /// encoding does not store.
+    /// Records a flaw of the current type, and returns the error that ends the run. Called when the type asks for
+    /// information that the encoding does not store.
     pub(crate) fn refuse(&mut self, cause: FlawCause) -> Stop {
         self.note(Flaw::new(self.run.type_name, cause));
         Stop
     }
 
-    /// Records a flaw and ends the run, because the current type has asked for the name of a field or variant. Two
-    /// attributes cause that:
+    /// Records a flaw, and returns the error that ends the run. Called when the current type asks for the name of a
+    /// field or variant. Two attributes cause that:
     ///
-    /// * `serde(tag, content)`: the current type is a helper that serde declares inside the enum's `deserialize`. The
-    ///   enum's name is extracted from the helper's name.
+    /// * `serde(tag, content)`: the current type is a helper that serde declares inside the enum's `deserialize`. Its
+    ///   name looks like `<impl Deserialize for MyEnum>::deserialize::Helper`, from which the enum's name is extracted.
     /// * `serde(flatten)`: the current type is the struct itself.
     pub(crate) fn refuse_name(&mut self) -> Stop {
         let implementation = self.run.type_name.rsplit_once(">::deserialize::");

@@ -22,8 +22,9 @@ impl serde::de::Error for Stop {
 }
 
 impl Sampler {
-    /// Builds one value for the visitor `V`. `make` receives the index of the variant or sample value that the sampler
-    /// has chosen.
+    /// Builds one value for the visitor `V`. `form` is the kind of its type, such as struct or list, and `names` are
+    /// the names of its fields. `make` receives the index of the variant or sample value that the sampler has chosen.
+    /// For an option, a list or a map, that index is also the number of elements: 0 or 1.
     fn value<'de, V: Visitor<'de>>(
         &mut self,
         (form, name): (&'static str, &'static str),
@@ -41,8 +42,9 @@ impl Sampler {
         seed.deserialize(self)
     }
 
-    /// Records a flaw if `collection` is a standard hash map or hash set, whose order differs between processes. A
-    /// collection with a custom hasher is accepted, because its order may be the same everywhere.
+    /// Records a flaw if `collection` is the type name of a standard hash map or hash set, whose order differs between
+    /// processes. A name that contains `Hasher` indicates a custom hasher. Such a collection is accepted, because its
+    /// order may be the same everywhere.
     fn note_order(&mut self, collection: &'static str) {
         if collection.starts_with("std::collections::hash::") && !collection.contains("Hasher") {
             self.note(Flaw::new(collection, FlawCause::Unordered));
@@ -50,6 +52,8 @@ impl Sampler {
     }
 }
 
+/// Implements the `Deserializer` methods for primitive types. Each line gives the method, the visitor's method, the
+/// name of the type, and two sample values.
 macro_rules! numbers {
     ($($deserialize:ident $visit:ident $form:literal $empty:literal $full:literal;)*) => { $(
         fn $deserialize<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -82,7 +86,8 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         false
     }
 
-    /// Records a flaw. Only the type name of the visitor reveals which serde attribute has caused this request.
+    /// Records a flaw, because the encoding is not self-describing. The visitor's type name reveals the cause: serde
+    /// has private visitors for tagged and for untagged enums.
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
         let cause = match type_name::<V>() {
             name if name.contains("TaggedContentVisitor") => FlawCause::Tag,
@@ -96,7 +101,8 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         self.deserialize_any(visitor)
     }
 
-    /// Records a flaw. A type makes this request to read a field name as the key of a map, or a variant name as a tag.
+    /// Records a flaw, because the encoding stores no names. A type calls this to read the name of a field or of a
+    /// variant.
     fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
         Err(self.refuse_name())
     }
@@ -221,7 +227,8 @@ struct ItemSampler<'a> {
     sampler: &'a mut Sampler,
     /// The number of fields or items that are still to be supplied.
     left: usize,
-    /// The type name of the value or collection that is being built.
+    /// The type name of the value or collection that is being built. A flaw in a map's key is reported under this name,
+    /// because a struct with `serde(flatten)` reads its field names as map keys.
     owner: &'static str,
 }
 
@@ -234,6 +241,7 @@ impl<'a> ItemSampler<'a> {
         }
     }
 
+    /// Returns whether another item is to be supplied, and if so counts it.
     fn take_next(&mut self) -> bool {
         let has_next = self.left > 0;
         self.left -= usize::from(has_next);

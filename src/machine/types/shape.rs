@@ -1,8 +1,8 @@
-//! Defines the *shape* of a state machine's types, which a group stores in order to detect a binary with incompatible
-//! types.
+//! Defines the *shape* of a state machine's types. A Raft group stores the shape, in order to detect a binary with
+//! incompatible types.
 //!
 //! A shape records the structure that each type's `Deserialize` reveals. It includes the names of fields and variants,
-//! which show when one of them has moved. It does not cover types that implement `Decode` by hand.
+//! so that a comparison can detect reordering. It does not cover types that implement `Decode` by hand.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -47,12 +47,12 @@ impl fmt::Display for Role {
     }
 }
 
-/// The structure of all types of a machine. Groups store it, so its own encoding must never change.
+/// The structure of all types of a machine. Groups store this struct, so its encoding must never change.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "postcard", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Shape {
-    /// Each role, with the index of its type in `nodes`. The index is `None` for a type that implements `Decode` by
-    /// hand.
+    /// The types that the machine uses directly: the role of each, with its index in `nodes`. The index is `None` for a
+    /// type that implements `Decode` by hand.
     pub(crate) roots: Vec<(Role, Option<usize>)>,
     pub(crate) nodes: Vec<Node>,
 }
@@ -64,7 +64,7 @@ pub(crate) struct Shape {
 pub(crate) struct Node {
     /// The kind of the type: one of the constants below, or the name of a primitive type such as `u64`.
     pub(crate) form: String,
-    /// The name of a struct or an enum. Empty for other types.
+    /// The name of a struct or an enum. Empty for other types. A tuple counts as a struct with an empty name.
     pub(crate) name: String,
     pub(crate) variants: Vec<Variant>,
 }
@@ -82,9 +82,9 @@ pub(crate) const BYTES: &str = "bytes";
 pub(crate) struct Variant {
     /// The name of the variant, or an empty string if it is not known.
     pub(crate) name: String,
-    /// The name and the node index of each field. Fields are found by feeding made-up values to the type's
-    /// `Deserialize`. If a field accepts none of these values, the later fields are never reached, and are missing
-    /// here.
+    /// The name of each field, and the index of its type in `Shape::nodes` if that is known. The list may be
+    /// incomplete. Fields are discovered by feeding made-up values to the type's `Deserialize`, and a field that
+    /// rejects all these values hides the fields after it.
     pub(crate) fields: Vec<(String, Option<usize>)>,
     /// Whether `fields` is known to be complete.
     pub(crate) is_whole: bool,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 #[cfg(not(target_vendor = "apple"))]
 const CLOCK: ClockId = ClockId::Boottime;
-/// On Apple's systems, the monotonic clock keeps running while the computer sleeps. The monotonic clock of Linux and
-/// Rust's `Instant` do not.
+/// The clock must keep running while the computer sleeps. On Apple's systems, the monotonic clock does. On Linux, only
+/// the boot-time clock does. Rust's `Instant` is unsuitable on both.
 #[cfg(target_vendor = "apple")]
 const CLOCK: ClockId = ClockId::Monotonic;
 
@@ -21,12 +21,12 @@ pub fn now_ns() -> u64 {
 }
 
 /// Returns the time, on the clock of [`now_ns`], until which a client can rely on a session or a lease. `sent_ns` is
-/// when the client sent the last request that the group has confirmed. The group expires the session or lease no sooner
-/// than `timeout` after that request.
+/// when the client sent the last request that the session's or lease's Raft group has confirmed. The group expires the
+/// session or lease no sooner than `timeout` after that request.
 ///
-/// The client and the leader measure the timeout with different clocks, and a time daemon corrects a clock by changing
-/// its rate. By default, chrony slews a clock by up to a twelfth, so a timeout of 60 seconds can be over when the
-/// client has counted 55. The client therefore relies on only nine tenths of the timeout.
+/// The client relies on only nine tenths of the timeout, because its clock and the leader's clock can run at different
+/// rates. A time daemon corrects a clock by changing its rate, and chrony by default changes it by up to a twelfth. So
+/// a timeout of 60 seconds can be over when the client has counted only 55.
 #[must_use]
 pub fn reliable_until_ns(sent_ns: u64, timeout: Duration) -> u64 {
     sent_ns.saturating_add(nanoseconds(timeout) / 10 * 9)

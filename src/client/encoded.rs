@@ -1,8 +1,8 @@
-//! Calls a state machine whose Rust types the program does not have. A gateway needs this, for example.
+//! Supports programs, such as gateways, that call a state machine without having its Rust types.
 //!
-//! `Client::any_keyspace`, in the Tokio and in the blocking client, finds a keyspace whichever state machine it runs.
-//! The sessions of that keyspace have methods with `_encoded` in their names. These methods take the id and the encoded
-//! bytes of an operation, and give the same guarantees as the typed calls.
+//! Both the Tokio client and the blocking client have `Client::any_keyspace`, which finds a keyspace regardless of the
+//! state machine that it runs. The sessions of that keyspace have methods with `_encoded` in their names. These methods
+//! take the id and the encoded bytes of an operation, and give the same guarantees as the typed calls.
 
 use crate::calls::answer::AnswerReceiver;
 use crate::calls::fate::{Delivered, Fate, Reply};
@@ -42,19 +42,19 @@ impl Decode<'_> for Event {
     }
 }
 
-/// The names that identify the state machine of a keyspace. Check both names before you send encoded operations,
-/// because a machine may successfully decode bytes that were meant for a different machine.
+/// The two names that identify the state machine of a keyspace. Check both before you send encoded operations, because
+/// a machine may successfully decode bytes that were meant for a different machine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct MachineNames {
     /// The name under which the nodes have registered the state machine.
     pub registered: String,
-    /// The name that the state machine's type declares in [`Machine::NAME`], if any. Older nodes cannot report that
-    /// name, and this field then repeats `registered`.
+    /// The machine's own name, which its type declares in [`Machine::NAME`], if any. Nodes of older versions cannot
+    /// report it, and this field then repeats `registered`.
     pub own: Option<String>,
 }
 
-/// Selects how long the call of a command waits before it returns.
+/// Selects what a call waits for after it has sent a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Until {
@@ -62,15 +62,17 @@ pub enum Until {
     /// [`Delivered::is_received_by_all`] is then `false`.
     Applied,
     /// The call returns when the command is applied, and its events have reached the sessions to which they were
-    /// published (the consistency level `Linearizable`). The wait for the events is limited, and
-    /// [`Delivered::is_received_by_all`] says whether it succeeded.
+    /// published (the consistency level `Linearizable`). The wait for the events has a time limit.
+    /// [`Delivered::is_received_by_all`] says whether all those sessions received the events in time.
     Received,
 }
 
 impl Until {
-    /// Returns what the driver should report besides the command's output. For `Received`, that is whether all sessions
-    /// received the events, and the channel for this report is stored in `receipt`. Called once for each attempt to
-    /// send the command.
+    /// Returns what the driver should report besides the command's output. Called once for each attempt to send the
+    /// command.
+    ///
+    /// For `Received`, the driver should report whether all sessions received the events. This function creates a
+    /// channel for that report, and stores the receiving end in `receipt`.
     pub(crate) fn extra_answer(self, receipt: &mut Option<AnswerReceiver<bool>>) -> ExtraAnswer {
         match self {
             Self::Applied => ExtraAnswer::Nothing,
@@ -79,7 +81,9 @@ impl Until {
     }
 }
 
-/// Adds to the outcome of a command whether all sessions received its events, as reported through `receipt`.
+/// Wraps the output of a successful command in a `Delivered`. `receipt` yields whether all sessions received the
+/// command's events, and is `None` if the caller did not wait for that. A `fate` (outcome) without an output is passed
+/// through.
 pub(crate) fn delivered(
     fate: Fate,
     receipt: Option<AnswerReceiver<bool>>,
@@ -93,8 +97,8 @@ pub(crate) fn delivered(
     })
 }
 
-/// Encodes an operation, or fails with `BadOperation` if it cannot be encoded correctly. The client must catch that,
-/// because a node could decode the bytes as a different operation without noticing.
+/// Encodes an operation, or fails with `BadOperation` if it cannot be encoded correctly. The client must detect this
+/// failure itself, because a node could mistake the faulty bytes for a different operation.
 pub(crate) fn encoded(operation: &impl Encode) -> Result<Vec<u8>, ClientError> {
     // This capacity is enough for most queries, and for the part of most commands that precedes their value.
     let mut bytes = Vec::with_capacity(128);

@@ -31,14 +31,15 @@ pub enum SubmitError {
     },
 }
 
-/// The reason why a call has no result. [`ClientError::conclusion`] says whether a command may have been applied, and
-/// determines the exit code of the command line tool.
+/// The reason why a call has no result. [`ClientError::conclusion`] says whether a command may have been applied
+/// despite the error.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ClientError {
-    /// None of the addresses answered, and the request was not sent. Check the addresses, or wait.
+    /// None of the addresses answered, and the request was not sent. Check the addresses, or try again later.
     ///
-    /// This error also reports local obstacles, which `reason` names. Examples are an invalid address, a client that
-    /// was closed, and a read at a node that has no replica of the group.
+    /// This error is also used when the client does not even try to send the request, and `reason` then says why. For
+    /// example, an address is invalid, the client was closed, or the node chosen for a read has no replica of the
+    /// group.
     #[error("cannot reach {addresses}: {reason}")]
     NotReached {
         /// The addresses that were tried, separated by commas.
@@ -50,14 +51,17 @@ pub enum ClientError {
     /// the cluster is waiting for.
     #[error("timed out; nothing was changed")]
     TimedOut,
-    /// The cluster refused the request. [`ClientError::conclusion`] says whether a command may nevertheless have been
-    /// applied. After `NoSpace`, [`full_nodes`](crate::operator::full_nodes) reports which nodes lack disk space or
-    /// memory.
+    /// The cluster refused the request. The client itself returns `BadOperation` for an operation that it cannot
+    /// encode.
+    ///
+    /// [`ClientError::conclusion`] says whether a command may nevertheless have been applied. After `NoSpace`,
+    /// [`full_nodes`](crate::operator::full_nodes) reports which nodes lack disk space or memory.
     #[error(fmt = fmt_refused)]
     Refused(Refusal),
-    /// No suitable keyspace has this name. The string begins with the name. If the keyspace exists, an explanation
-    /// follows: the keyspace runs another state machine, or it is spread over several groups and the call needs a
-    /// single group.
+    /// The keyspace does not exist, or does not suit the call. The string begins with the name of the keyspace.
+    ///
+    /// If the keyspace exists, an explanation follows the name. Either the keyspace runs another state machine, or it
+    /// is spread over several groups although the call needs a single group.
     #[error(fmt = fmt_no_keyspace)]
     NoKeyspace(String),
     /// The cluster map (the client's list of nodes and groups) does not contain this group.
@@ -66,8 +70,9 @@ pub enum ClientError {
     /// The command was applied, but its output is not available.
     #[error("applied, but its output is not available: {0}")]
     NoOutput(Refusal),
-    /// The request was sent but not answered in time, so it may or may not be applied. While its session is open, the
-    /// client can still learn the outcome. Without a session, the outcome stays unknown.
+    /// The request may or may not be applied. For example, it was sent but not answered in time, or its session was
+    /// lost before the answer arrived. While the request's session is open, the client can still learn the outcome.
+    /// Without a session, the outcome stays unknown.
     #[error("outcome unknown: {0}")]
     OutcomeUnknown(String),
     /// The client did not accept the command, and did not send it.
@@ -122,6 +127,8 @@ fn fmt_refused(refusal: &Refusal, formatter: &mut fmt::Formatter<'_>) -> fmt::Re
     }
 }
 
+/// Formats `NoKeyspace`. If `text` has one of the two suffixes, the keyspace exists, and the text before the suffix is
+/// its name. Otherwise all of `text` is the name.
 fn fmt_no_keyspace(text: &str, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
     match text
         .find(SPREAD_SUFFIX)
@@ -132,8 +139,10 @@ fn fmt_no_keyspace(text: &str, formatter: &mut fmt::Formatter<'_>) -> fmt::Resul
     }
 }
 
-/// Returns what a refusal implies about its command. A transient refusal means that the call ran out of time, not that
-/// the cluster rejects the request itself.
+/// Returns what a refusal implies about whether its command was applied.
+///
+/// A transient refusal is one that a retry could overcome. It does not count as `Conclusion::Refused`, because the
+/// cluster has no objection to the request itself. It is treated as if the call had run out of time.
 pub(crate) const fn conclusion_of(refusal: &Refusal) -> Conclusion {
     if !refusal.is_transient() {
         Conclusion::Refused
@@ -144,13 +153,14 @@ pub(crate) const fn conclusion_of(refusal: &Refusal) -> Conclusion {
     }
 }
 
-/// What is known about a command whose call has failed. [`crate::Fate`] gives more detail.
+/// What is known about a command whose call has failed. Each variant corresponds to an exit code of the `margay`
+/// command line tool. [`crate::Fate`] gives more detail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conclusion {
     /// The command was not applied, because no node was reached or the call ran out of time (exit code 4).
     NotApplied,
-    /// The command was refused, and was not applied (exit code 5). Either the cluster refused it for a reason that a
-    /// retry does not change, or the error is `NoKeyspace`, `NoGroup` or `Submit`.
+    /// The command was refused, and was not applied (exit code 5). The error is `NoKeyspace`, `NoGroup`, `Submit`, or a
+    /// `Refused` whose refusal is not transient.
     Refused,
     /// The command may have been applied, or it was applied and its output is lost (exit code 6).
     Unknown,
@@ -197,21 +207,23 @@ pub enum EventError {
     #[error("no more events: {0}")]
     SessionEnded(Refusal),
     /// The session is suspended, which means that the group may expire it at any moment. The session may then miss the
-    /// events that are published from now on, and linearizable commands may complete without waiting for it.
+    /// events that are published from now on. Linearizable commands may complete without waiting for this session to
+    /// receive their events.
     ///
-    /// Only an `OwnSession` reports this. `Resumed` or `SessionEnded` follows.
+    /// Only the events of an `OwnSession` (a session whose state the program can observe) report this. `Resumed` or
+    /// `SessionEnded` follows.
     #[error("the session is suspended, and may miss events")]
     Suspended,
     /// The session is no longer suspended, and its events continue where they stopped.
     #[error("the session is open again")]
     Resumed,
-    /// The command that `call_until` sent has failed with this error.
+    /// The method `call_until`, which sends a command and then waits for an event, failed to run the command.
     #[error(transparent)]
     Call(#[from] ClientError),
 }
 
-/// The reason why `Client::at_least` rejected a token. A token records up to which log index a client has seen each
-/// group. A rejected token has no effect on the client.
+/// The reason why `Client::at_least` rejected a token. For each of its groups, a token records the highest log index
+/// that a client has seen. A rejected token has no effect on the client.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TokenError {
@@ -221,8 +233,9 @@ pub enum TokenError {
     /// The token comes from another cluster.
     #[error("the token belongs to another cluster")]
     OtherCluster,
-    /// This group has had a forced recovery since the token was created, or is a different group with the same id. The
-    /// writes that the token covers may be lost.
+    /// The log of this group is not the log that the token refers to, so the writes that the token covers may be lost.
+    /// Either an operator has recovered the group by force since the token was created, or this is a different group
+    /// with the same id.
     #[error("the token belongs to another history of group {0}, which was recovered")]
     OtherHistory(GroupId),
     /// The keyspace of this group was deleted after the token was created, and none of the token's other groups still

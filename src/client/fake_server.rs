@@ -1,5 +1,5 @@
 //! A fake server for testing the client's drivers. It uses real sockets, keeps one session in memory, and can be
-//! configured to misbehave in several ways.
+//! configured to misbehave in several ways. It imitates a cluster whose keyspace `hits` runs a counter.
 
 use margay_machine::{Apply, Commit, Context, Machine, Never, SKIP, View, operations};
 use margay_types::{
@@ -38,17 +38,19 @@ pub(crate) enum Behavior {
     /// The server applies and answers commands and queries.
     #[default]
     Normal,
-    /// The server neither applies nor answers commands and queries. Once it stops ignoring them, it closes each
-    /// connection on which it dropped a command.
+    /// The server neither applies nor answers commands and queries. After a test switches to a behavior that answers
+    /// them, the server closes each connection on which it dropped a command.
     IgnoresCalls,
     /// The server behaves as with `IgnoresCalls`, and also ignores requests for the cluster map.
     IgnoresCallsAndMaps,
-    /// The server refuses each command with `SessionExpired`, and does not answer queries.
+    /// The server refuses each command with `SessionExpired`, and does not answer queries. It closes a connection when
+    /// more data arrives on it after such a refusal.
     ExpiresSessions,
-    /// The server refuses commands with `NoSpace`, and does not answer queries. It still accepts a *skip*, the no-op
-    /// that a client sends in place of a refused command.
+    /// The server refuses commands with `NoSpace`, and does not answer queries. It still accepts a *skip*: the no-op
+    /// with which a client uses up the sequence number of a refused command.
     Full,
-    /// The server acts as a node of another cluster: it closes all connections and refuses new handshakes.
+    /// The server acts as a node of another cluster. It refuses new handshakes, and closes each existing connection
+    /// when data arrives on it.
     OtherCluster,
 }
 
@@ -57,9 +59,10 @@ pub(crate) enum Behavior {
 pub(crate) struct ServerState {
     /// The address on which the server listens, set by `serve_from`.
     pub(crate) address: String,
-    /// The sum that commands add to.
+    /// The value of the counter, which each `Add` command changes.
     pub(crate) sum: i64,
-    /// The number of commands applied in the most recently opened session.
+    /// The number of commands applied in the most recently opened session, including skips. This is also the sequence
+    /// number of the last of them.
     pub(crate) applied: u64,
     /// The numbers that the commands added, in order.
     pub(crate) added: Vec<i64>,
@@ -69,20 +72,23 @@ pub(crate) struct ServerState {
     pub(crate) kept_alive: u64,
     /// Number of sessions opened so far.
     pub(crate) opened: u64,
-    /// The number of further commands that the server refuses with `SessionExpired`.
+    /// How many of the next commands the server refuses with `SessionExpired`.
     pub(crate) expiries_left: u32,
     /// Number of sessions closed so far.
     pub(crate) closed: u64,
-    /// If set, the server closes one connection as soon as this many commands are applied, without answering them.
+    /// If set, the server closes one connection as soon as `applied` reaches this number. The answers that it has not
+    /// sent yet are lost.
     pub(crate) disconnect_after: Option<u64>,
     pub(crate) behavior: Behavior,
     /// Whether the node belongs to no cluster. It then refuses all requests except `NodeInfo` with `NotFormed`.
     pub(crate) is_blank: bool,
     /// The id and the name of the cluster that the node says it belongs to.
     pub(crate) cluster: Option<(ClusterId, &'static str)>,
-    /// Whether the server marks its cluster map as not confirmed by the metadata group (group 0).
+    /// Whether the server marks its cluster map as unconfirmed, like a node that has no contact with a quorum of the
+    /// metadata group.
     pub(crate) is_cut_off: bool,
-    /// The address of a second node for the cluster map, which tests use as a leader that does not answer.
+    /// If set, the cluster map has a second node with this address. Tests use that node as a leader that does not
+    /// answer.
     pub(crate) dead_leader: Option<String>,
     /// How many `KeyspaceCreate` requests the server redirects to the second node before it acts as the leader.
     pub(crate) redirects_left: u32,
@@ -100,7 +106,7 @@ pub(crate) fn frozen_server() -> (TcpListener, String) {
     (listener, address)
 }
 
-/// Starts a server and returns its address.
+/// Starts a server and returns its address. See `ServerState::disconnect_after` for the parameter.
 pub(crate) fn serve(disconnect_after: Option<u64>) -> String {
     let state = ServerState {
         disconnect_after,
@@ -135,6 +141,8 @@ pub(crate) fn serve_from(mut state: ServerState) -> (String, Arc<Mutex<ServerSta
     (address, shared)
 }
 
+/// Does the handshake, and then answers requests until the client disconnects or the `ServerState` calls for closing
+/// the connection.
 fn serve_connection(mut stream: TcpStream, state: &Mutex<ServerState>) -> std::io::Result<()> {
     let mut hello = [0; HELLO_BYTES];
     stream.read_exact(&mut hello)?;
@@ -179,6 +187,7 @@ fn serve_connection(mut stream: TcpStream, state: &Mutex<ServerState>) -> std::i
     }
 }
 
+/// Handles one request, and appends the response to `out` unless the server ignores the request.
 fn answer(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>) {
     let head = ResponseHead {
         term: Term::new(1),
@@ -204,7 +213,7 @@ fn answer(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>) {
         let (leader, term) = (Some(NodeId::new(2)), Term::new(1));
         write_refusal(out, request, head, &Refusal::NotLeader { leader, term });
     } else if frame.kind == FrameKind::Map && state.behavior == Behavior::IgnoresCallsAndMaps {
-        // The client keeps waiting for the map.
+        // Send no response, so that the client keeps waiting for the map.
     } else if frame.kind == FrameKind::Map {
         let mut map = cluster_map(&slot_map(state));
         map.is_unconfirmed = state.is_cut_off;
@@ -266,7 +275,8 @@ fn attach(kind: FrameKind, state: &mut ServerState) -> Attached {
     }
 }
 
-/// Converts `map` into a confirmed `ClusterMap` with the same slots (the assignment of keys to groups).
+/// Converts `map` into a `ClusterMap` that is not marked as unconfirmed. Keeps the slots (the assignment of keys to
+/// groups).
 pub(crate) fn cluster_map(map: &SlotMap) -> ClusterMap {
     let mut cluster = ClusterMap::from(map.map.clone());
     cluster.slots.clone_from(&map.slots);
@@ -274,7 +284,7 @@ pub(crate) fn cluster_map(map: &SlotMap) -> ClusterMap {
 }
 
 /// Writes the response to a map request. `asked` is the body of that request, which selects the optional fields of the
-/// map.
+/// map. To find those fields, this encodes the request of each protocol version and compares it with `asked`.
 pub(crate) fn write_map(
     out: &mut Vec<u8>,
     request: u64,
@@ -296,7 +306,12 @@ pub(crate) fn write_map(
     write_done(out, request, head, &output);
 }
 
-/// Applies the command, once per sequence number.
+/// Applies a command, once per sequence number, and writes the response. The id of the operation selects what happens:
+///
+/// * 1 is `Add`.
+/// * 2 is refused with `BadOperation`.
+/// * `SKIP` uses up a sequence number without changing the counter.
+/// * Any other id is refused with `OutputGone`.
 fn apply(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>, head: ResponseHead) {
     let command = wire::command(frame.body).expect("a command");
     let view = margay_machine::CommandView::decode(command.payload).expect("a payload");
@@ -306,7 +321,7 @@ fn apply(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>, head: Res
             retry_after_ms: 500,
         }),
         1 => None,
-        // The machine does not have this operation. The server accepts the command that skips its number.
+        // The machine does not have operation 2. The sequence number stays unused until the client sends a skip for it.
         2 => Some(Refusal::BadOperation),
         _ if view.operation == SKIP && view.sequence.number() <= state.applied => None,
         _ if view.operation == SKIP => {
@@ -346,7 +361,7 @@ pub(crate) fn keyspace() -> Keyspace {
     }
 }
 
-/// Returns the cluster map with the additional keyspace `spread`, whose keys are spread over two groups.
+/// Returns the cluster map of `map`, plus the keyspace `spread`, whose keys are spread over two groups.
 fn slot_map(state: &ServerState) -> SlotMap {
     let mut map = map(state);
     let keyspace = Keyspace {
@@ -363,6 +378,7 @@ fn slot_map(state: &ServerState) -> SlotMap {
     SlotMap { map, slots }
 }
 
+/// Returns a cluster map with the keyspace `hits`. This server is node 1 and the leader, and `dead_leader` is node 2.
 fn map(state: &ServerState) -> Map {
     let addresses = [Some(&state.address), state.dead_leader.as_ref()];
     let nodes = (1_u8..).zip(addresses.into_iter().flatten());
@@ -391,6 +407,7 @@ fn map(state: &ServerState) -> Map {
     }
 }
 
+/// Returns the answer to a `NodeInfo` request.
 fn info(state: &ServerState) -> NodeInfo {
     NodeInfo {
         version: "0.1.0".to_owned(),

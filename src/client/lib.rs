@@ -19,26 +19,28 @@
 //!
 //! `margay dev -n 3` starts the cluster that this program connects to. [`sync`] shows the same program with threads.
 //!
-//! A *keyspace* is a named set of Raft groups that run the same state machine, and each key belongs to one of these
-//! groups. A *command* changes the state through the group's log, and a *query* only reads the state. The client opens
-//! a *session* in each group that it uses, which lets the group detect resent commands.
+//! A *keyspace* is a named set of Raft groups that run the same state machine. The example uses the keyspace named
+//! "kv", which runs the state machine `map`. Each key belongs to one group, and `of(key)` selects that group.
+//!
+//! A *command*, sent with `call`, changes the state through the group's log. A *query*, sent with `ask`, only reads the
+//! state. The client opens a *session* in each group that it uses, which lets the group detect resent commands.
 //!
 //! # What you can rely on
 //!
-//! * **Exactly once.** A command is applied once, even when connections break and leaders change. The client resends it
-//!   for as long as its session is open.
+//! * **Exactly once.** The client resends an unanswered command for as long as its session is open. The group never
+//!   applies the command twice, even when connections break and leaders change.
 //! * **In order.** The commands of one session are applied in the order in which the client accepts them for sending.
 //!   There is no order between groups.
 //! * **A deadline for every command and query.** The timeout is five seconds, unless `within` sets another. A timeout
 //!   ends the wait, but does not cancel a command that was already sent.
 //! * **Errors that say what happened.** [`ClientError::conclusion`] says whether a command was refused, was not
-//!   applied, or may have been applied. [`Fate`] describes the outcome in more detail.
+//!   applied, or may have been applied. [`Fate`] describes a command's outcome in more detail.
 //! * **Backpressure instead of overload errors.** When there are too many concurrent calls, [`Session::call`] and
 //!   [`Session::ask`] wait for their turn instead of failing.
 //!
 //! # Where to look
 //!
-//! The links lead to the client for Tokio. [`sync`] has the corresponding types and calls under the same names.
+//! The links lead to the client for Tokio. [`sync`] has the corresponding types under the same names.
 //!
 //! | to | see |
 //! | --- | --- |
@@ -46,8 +48,9 @@
 //! | change timeouts and limits | [`Client::within`]; [`Options::builder`], `connect_with` |
 //! | make sure that you reach the right cluster | `connect_to` |
 //! | use certificates | the module `tls`, which needs the feature `tls` |
-//! | watch the keys of a `map` | [`Keyspace::watch`], [`watch`] |
-//! | watch the keys of a `kv`, or hold its leases | [`Keyspace::watch_keys`], [`Keyspace::grant_lease`], [`kv`] |
+//! | watch keys of the state machine `map` | [`Keyspace::watch`], [`watch`] |
+//! | watch keys of the state machine `kv` | [`Keyspace::watch_keys`], [`kv`] |
+//! | hold leases of the state machine `kv` | [`Keyspace::grant_lease`], [`kv`] |
 //! | take locks | [`Keyspace::lock`], [`LockGuard`] |
 //! | use work queues | [`Keyspace::queue`], [`Queue`], [`Taker`] |
 //! | write your own state machine | the crate `margay-machine`; its operations are called in the same way |
@@ -61,23 +64,20 @@
 //!
 //! # Dropping a future
 //!
-//! Every future of [`Client`] and its handles may be dropped at any point, for example by `select!`. That ends the
-//! wait, but does not cancel a command that was already sent, unless the handle comes from `Session::giving_up`. Calls
-//! that acquire a resource, such as a lock, document what happens to that resource.
+//! Every future of [`Client`] and its handles may be dropped at any point, for example by `select!`. Dropping ends the
+//! wait, but by default does not cancel a command that was already sent. To stop resending such a command, send it
+//! through the handle that `Session::giving_up` returns. Calls that acquire a resource, such as a lock, document what
+//! happens to the resource.
 //!
 //! # How it works
 //!
-//! ```text
-//!   program            calls                                          results
-//!                        │                                               ▲
-//!   asynchronous, sync   ▼  route keys to groups, one session per group  │
-//!   drivers              ▼  tokio, blocking, epoll: do the socket I/O    │   calls: match results to callers
-//!   ┌────────────────────▼───────────────────────────────────────────────┴───────────────────────┐
-//!   │ protocol    sessions ── sequencer (sequence numbers, window, commands that may be resent)  │
-//!   │             router ──── cluster map (the nodes of each group), leader hints                │
-//!   │             links ───── handshake, incoming and outgoing frames, keep-alives               │
-//!   └────────────────────────────────────────────────────────────────────────────────────────────┘
-//! ```
+//! A call passes through three layers:
+//!
+//! 1. The two clients (`asynchronous` and `sync`) route each key to its group, and keep one session per group.
+//! 2. The drivers (`tokio`, `blocking` and `epoll`) do the socket I/O. The module `calls` matches results to their
+//!    callers.
+//! 3. `protocol` numbers and resends the commands of each session, tracks the nodes and the leader of each group, and
+//!    handles the handshakes, frames and keep-alives of the connections.
 //!
 //! The `protocol` layer is a pure state machine without sockets or a clock. Its behaviour depends only on its inputs,
 //! so tests can script it and the simulator can run it.

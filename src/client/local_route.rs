@@ -1,25 +1,25 @@
-//! Lets a process reach the node on its own host at that node's `listen` address.
+//! Lets a process connect to the node on its own host directly, at the address on which that node listens.
 //!
-//! The address by which the cluster knows a node does not always lead to the node from its own host. Debian resolves
-//! the host's name to 127.0.1.1, and many NAT gateways do not forward a public address back inside.
+//! A node's advertised address does not always work from the node's own host. For example, Debian resolves the host's
+//! name to 127.0.1.1, where the node may not listen. And many NAT gateways do not forward connections from inside to
+//! their public address.
 //!
-//! A process can therefore register one *route*: a `host:port` name, and the socket address to use for it. Client
-//! connections of the process then use that address instead of resolving the name. TLS still verifies the certificate
-//! against the name.
+//! A process can therefore register one *route*, which maps a `host:port` name to a socket address. This library then
+//! connects to that socket address instead of resolving the name. TLS still verifies the certificate against the name.
 
 use core::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
 static ROUTE: Mutex<Option<(String, SocketAddr)>> = Mutex::new(None);
 
-/// Makes all later connections of this process to `name`, a `host:port`, go to `address`. A process has one such route,
-/// so this call replaces the previous one.
+/// Makes this library connect to `address` whenever it is later asked to connect to `name`, a `host:port`. A process
+/// has only one such route, so this call replaces the previous route.
 pub fn set_local_route(name: &str, address: SocketAddr) {
     *ROUTE.lock().unwrap_or_else(PoisonError::into_inner) = Some((name.to_owned(), address));
 }
 
-/// Returns the address of `name` if no resolver is needed, because `name` has the local route or is an IP address with
-/// a port.
+/// Returns the socket address of `name` if it is known without a resolver. That is the case if `name` was registered
+/// with `set_local_route`, or is an IP address with a port.
 pub(crate) fn fixed_address(name: &str) -> Option<SocketAddr> {
     let route = ROUTE.lock().unwrap_or_else(PoisonError::into_inner);
     match &*route {

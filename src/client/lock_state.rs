@@ -1,8 +1,9 @@
-//! The states and errors of a lock, and the function that derives a lock's state from its session.
+//! The states and errors of a distributed lock, and the function that derives a lock's state from the client session
+//! that holds the lock.
 //!
-//! A lock is freed when the session of its holder expires, and a holder that is cut off from the cluster cannot be
-//! notified of that. The holder therefore uses its own clock. It renews the session periodically, and counts the
-//! session timeout from when it sent the last renewal that the group has confirmed.
+//! A Raft group frees a lock when the holder's session expires. A holder that is cut off from the cluster cannot be
+//! notified of that, so it measures the session timeout on its own clock. The holder renews the session periodically.
+//! The timeout restarts when the holder sends a renewal, provided that the group confirms that renewal.
 
 use crate::calls::status::SessionFacts;
 use crate::clock::{nanoseconds, reliable_until_ns};
@@ -14,14 +15,11 @@ use thiserror::Error;
 
 /// The state of a lock, as far as its holder can know it.
 ///
-/// ```text
-///   Held <──> Doubtful
-///     └──> Lost <──┘
-/// ```
+/// The state can alternate between `Held` and `Doubtful`. Both can change to `Lost`, which is final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LockState {
-    /// The lock is held, and the group cannot expire it for at least a tenth of the session timeout.
+    /// The lock is held. At least a tenth of the session timeout remains before the group can expire the session.
     Held,
     /// The group has confirmed no renewal for four fifths of the session timeout. The lock is still held, but the
     /// holder should begin to stop its work.
@@ -30,30 +28,33 @@ pub enum LockState {
     Lost(LockLoss),
 }
 
-/// The reason why a lock, or a request in its wait queue, counts as lost.
+/// The reason why a held lock, or a request that waits for a lock, counts as lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LockLoss {
     /// The group has confirmed no renewal for nine tenths of the session timeout.
     #[error("the cluster has not confirmed it in time")]
     Unconfirmed,
-    /// The lock's session has ended for this reason. See [`crate::SessionState::Ended`].
+    /// The session that held or awaited the lock has ended, for the given reason. See [`crate::SessionState::Ended`].
     #[error("its session has ended: {0}")]
     SessionEnded(Refusal),
 }
 
-/// The reason why a lock was not granted, or why its release was not confirmed. In both cases, the group does not keep
-/// the request: the request's session is closed, or expires if the cluster cannot be reached.
+/// The reason why a lock was not granted, or why its release was not confirmed.
+///
+/// Neither failure leaves the lock held or requested forever. The client closes the session that it used for the lock.
+/// If the cluster cannot be reached, that session expires instead.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LockError {
     /// The lock was not granted within the time that the caller was willing to wait.
     #[error("the lock is taken")]
     Taken,
-    /// The state machine has rejected the request. The reason is never [`Refused::Taken`].
+    /// The state machine has rejected the request. A lock that is taken is reported as `LockError::Taken`, so the
+    /// reason here is never [`Refused::Taken`].
     #[error(fmt = fmt_refused)]
     Refused(Refused),
-    /// The lock, or the request in its wait queue, was lost.
+    /// The lock was lost, or the request was lost while it waited for the lock.
     #[error("the lock is lost: {0}")]
     Lost(#[from] LockLoss),
     /// The cluster has not answered the request in time, or has refused it.

@@ -1,7 +1,7 @@
 //! Resolves a `host:port` name to its socket addresses.
 //!
-//! The server also compiles this file, to resolve the addresses of other nodes. It must therefore not depend on the
-//! rest of the client.
+//! The server includes this file with `#[path]`, to resolve the addresses of other nodes. The file must therefore not
+//! depend on the rest of the client crate.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -16,8 +16,8 @@ pub(crate) fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
         .and_then(|rest| rest.split_once("]:"));
     let zoned = parts.and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
     match zoned {
-        // Pass a bracketed IPv6 address as a host name. It may have a zone, such as `eth0` in `fe80::1%eth0`, and only
-        // the system can convert that to an interface number.
+        // Strip the brackets of an IPv6 address, and pass host and port separately. The address may have a zone, such
+        // as `eth0` in `fe80::1%eth0`, and only the system's resolver can convert that to an interface number.
         Some(host_and_port) => host_and_port.to_socket_addrs().map(Vec::from_iter),
         None => name.to_socket_addrs().map(Vec::from_iter),
     }

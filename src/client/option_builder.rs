@@ -11,7 +11,8 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{option} cannot be {given}: it must be {allowed}")]
 pub struct OptionError {
-    /// The name of the option, which is the name of the builder's method.
+    /// The name of the builder method that sets the option. For `retry`, the name is followed by the argument, as in
+    /// `retry (first)`.
     pub option: &'static str,
     /// The value that was given.
     pub given: String,
@@ -53,16 +54,18 @@ impl Options {
 }
 
 impl OptionsBuilder {
-    /// Sets the session timeout, from one second to ten minutes. A group expires a session when it has not heard from
-    /// the client for this long.
+    /// Sets the session timeout, from one second to ten minutes. A Raft group expires the client's session when it has
+    /// not heard from the client for this long.
     pub const fn session_timeout(mut self, timeout: Duration) -> Self {
         self.session_timeout = Some(timeout);
         self
     }
 
-    /// Sets the response timeout of connections. The client abandons a connection that delivers no bytes for this long
-    /// after a request. The value may be at most half of the session timeout, because the client must find another node
-    /// before its sessions expire.
+    /// Sets how long a connection may stay silent after a request. If no bytes arrive for this long, the client
+    /// abandons the connection.
+    ///
+    /// The value may be at most half of the session timeout, because the client must find another node before its
+    /// sessions expire.
     pub const fn silence(mut self, silence: Duration) -> Self {
         self.silence = Some(silence);
         self
@@ -74,7 +77,8 @@ impl OptionsBuilder {
         self
     }
 
-    /// Sets the number of connections to each shard (one core of a node). Sessions are spread over these connections.
+    /// Sets the number of connections to each shard. A shard is the part of a node that runs on one core. Sessions are
+    /// spread over these connections.
     pub const fn connections_per_shard(mut self, count: u16) -> Self {
         self.connections_per_shard = Some(count);
         self
@@ -173,7 +177,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// A client uses options from the builder without changing them.
+    /// A client clamps its options with `bounded`. That must not change options that the builder has accepted.
     #[test]
     fn what_was_built_is_within_the_bounds_of_a_client() {
         let least = Options::builder()

@@ -3,14 +3,14 @@
 use margay_machine::{SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
 use std::time::Duration;
 
-/// Selects which members of a group answer the queries that are sent without a session.
+/// Selects which members of a Raft group answer the queries that are sent without a session.
 ///
-/// Every answer is as fresh as the query's level requires. For a linearizable read, a follower asks the leader for its
-/// commit index, and answers once it has applied the log up to that index. The leader then only sends one small
+/// The choice does not weaken the consistency level of a query. For a linearizable read, a follower asks the leader for
+/// its commit index, and answers once it has applied the log up to that index. The leader then only sends one small
 /// message, instead of running the query.
 ///
-/// Prefer [`read_at`](crate::sync::Client::read_at), which has more choices and also applies to sessions. Each of its
-/// choices except `ReadAt::Leader` overrides this option.
+/// Prefer [`read_at`](crate::sync::Client::read_at), which has more choices and also applies to sessions. `ReadFrom` is
+/// used only while `read_at` has its default, `ReadAt::Leader`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadFrom {
     /// The leader of the group.
@@ -43,10 +43,11 @@ pub struct Options {
     /// The session timeout, from one second to ten minutes. A group expires a session when it has not heard from the
     /// client for this long.
     pub session_timeout_ms: u32,
-    /// The number of connections to each shard (one core of a node). Sessions are spread over these connections.
+    /// The number of connections to each shard. A shard is the part of a node that runs on one core. Sessions are
+    /// spread over these connections.
     pub connections_per_shard: u16,
-    /// The response timeout of connections. The client abandons a connection that delivers no bytes for this long after
-    /// a request. The client abandons an unresponsive leader sooner if the group elects a new leader.
+    /// The response timeout. If a connection delivers no bytes for this long after a request, the client abandons the
+    /// connection. The client leaves a silent leader sooner if it learns that the group has elected a new leader.
     pub silence_ns: u64,
     /// The delay before the first retry.
     pub retry_ns_min: u64,
@@ -60,13 +61,15 @@ pub struct Options {
     pub read_from: ReadFrom,
 }
 
-/// The upper limit for retry delays, one day. Larger values, which programs use to mean "never", are clamped to it.
+/// The upper limit for retry delays, one day. A program may pass a huge value to mean "never retry"; such a value is
+/// clamped to this limit.
 pub(crate) const NS_MAX: u64 = 24 * 3_600 * 1_000_000_000;
 
 /// The lower limit for retry delays and for the response timeout, one millisecond.
 pub(crate) const NS_MIN: u64 = 1_000_000;
 
-/// The size of the largest command that fits into a frame. Groups accept slightly less, which the servers enforce.
+/// The upper limit for `Options::command_bytes_max`: the largest command that fits into a frame. The servers enforce a
+/// slightly lower limit of their own.
 pub(crate) const COMMAND_BYTES_MAX: usize = (1 << 20) + (3 << 10);
 
 /// The default timeout of a call.

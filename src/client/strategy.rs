@@ -26,7 +26,8 @@ pub enum ReadAt {
 }
 
 /// Selects how often the client renews a session. A renewal is confirmed through the group's log, and proves that the
-/// session has not expired. Without confirmations, the session becomes `SessionState::Suspended`.
+/// session has not expired. Without confirmations, the session becomes `SessionState::Suspended`, which means that it
+/// may expire at any moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Renewal {
@@ -36,8 +37,8 @@ pub enum Renewal {
     #[default]
     Steady,
     /// The client renews the session ten times per session timeout. The leader confirms the renewals of all sessions of
-    /// the group in batches, with at most one log entry per twentieth of the timeout. Without a leader, the session
-    /// stays open for about three quarters of the timeout.
+    /// the group in batches, with at most one log entry per twentieth of the timeout. The session is suspended when the
+    /// group has had no leader for about three quarters of the timeout.
     Eager,
 }
 
@@ -49,13 +50,16 @@ pub struct Strategy {
     pub overflow: Overflow,
     /// The replica that serves a session's queries and events, or that answers a query without a session.
     pub read_at: ReadAt,
-    /// How often a session is renewed. `None` means no renewals if `read_at` is `Leader`, and `Steady` otherwise. A
-    /// session without renewals still sends keep-alives, but the client cannot tell whether they take effect.
+    /// How often a session is renewed. If this is `None`, a session that reads at the leader is not renewed, and other
+    /// sessions use `Steady`.
+    ///
+    /// A session without renewals still sends keep-alives, but the client cannot tell whether they take effect.
     pub renewal: Option<Renewal>,
-    /// A bound on staleness. With it, a `Causal` or `Sequential` query may miss only the commands that were committed
-    /// within this time before the query was sent.
+    /// A bound on the staleness of a `Causal` or `Sequential` query. The answer reflects every command that was
+    /// committed more than this time before the query was sent.
     pub staleness_max: Option<Duration>,
-    /// If set, a query waits briefly until an entry after this index is applied. Ignored if `staleness_max` is set.
+    /// If set, a query is a long poll: it waits briefly for an entry after this index to be applied. Ignored if
+    /// `staleness_max` is set.
     pub after: Option<Index>,
     /// If set, the session is opened for the one command with this idempotency key, and the other options are ignored.
     pub(crate) key: Option<IdempotencyKey>,
@@ -65,8 +69,8 @@ pub struct Strategy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct IdempotencyKey {
-    // A key is implemented as a session. The key's name is the client id, its fingerprint determines the attempt, and
-    // its lifetime is the timeout.
+    // A key is implemented as a session, which is opened with these three fields. `client` holds the hash of the
+    // application's key, `attempt` is derived from the hash of the command, and `timeout_ms` is the key's lifetime.
     pub(crate) client: ClientId,
     pub(crate) attempt: u64,
     pub(crate) timeout_ms: u32,

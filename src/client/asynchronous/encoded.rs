@@ -15,8 +15,8 @@ use margay_types::OperationId;
 use margay_wire::client::QueryLevel;
 
 impl Session<AnyMachine> {
-    /// Sends an encoded query and returns the encoded answer. In an [`OwnSession`], this works like [`Self::ask`]. In a
-    /// shared session, it works like [`Self::read`], which opens no session.
+    /// Sends an encoded query and returns the encoded answer. If this handle belongs to an [`OwnSession`], the query
+    /// runs in that session, as with [`Self::ask`]. Otherwise it runs without a session, as with [`Self::read`].
     ///
     /// # Errors
     /// Fails in the same cases as `ask` or `read`.
@@ -32,14 +32,14 @@ impl Session<AnyMachine> {
 
     /// Runs an encoded command under an idempotency key. If the group still remembers an output for `key`, returns that
     /// output instead of running the command again. The command runs in a separate session that belongs to the key, so
-    /// it is not ordered with other commands. If the future is dropped, the command is not sent again.
+    /// it is not ordered with other commands. If the future is dropped, the client stops retrying the command.
     ///
     /// The returned `Fate` (outcome) describes only this call, not earlier calls with the same key. Some refusals have
     /// a special meaning here:
     ///
     /// | refusal | meaning |
     /// | --- | --- |
-    /// | `AttemptTooLow` | the key is in use for a command with another fingerprint |
+    /// | `AttemptTooLow` | the key is in use for another command, as the command hash in `key` shows |
     /// | `TooManySessions` | the group has no capacity for another key |
     /// | `BadRequest` | the cluster runs an older version, or its upgrade is not finalized |
     /// | `DENIED` | the caller lacks the required role, or another principal (client identity) uses the key |
@@ -50,7 +50,8 @@ impl Session<AnyMachine> {
         bytes: Vec<u8>,
     ) -> Fate<Delivered<Reply>> {
         let driver = self.client.driver().with(|it| it.key = Some(key));
-        // Check the size before opening the session, because opening ties the key to this command.
+        // Check the size first. Opening the session reserves the key for this command, even if the command is never
+        // sent.
         let bytes_max = driver.command_bytes_max();
         if bytes.len() > bytes_max {
             return Fate::NotSent(
@@ -76,10 +77,12 @@ impl Session<AnyMachine> {
 }
 
 impl OwnSession<AnyMachine> {
-    /// Submits an encoded command like [`Self::submit`], but waits if the client's request queue is full. The command
-    /// still fails with `QueueFull` if too many commands of the session are waiting to be sent. Once this function has
-    /// returned, the command's position in the session's order is fixed. The returned future resolves to the final
-    /// outcome of the command, which is never `Fate::UnderWay`.
+    /// Submits an encoded command, and returns a future of its final outcome, which is never `Fate::UnderWay`. `until`
+    /// selects whether that future also waits for the command's events to reach their receivers. Once this function has
+    /// returned, the command's position in the session's order is fixed.
+    ///
+    /// Unlike [`Self::submit`], this waits if the request queue of the whole client is full. The session has a separate
+    /// limit on its unsent commands. If that limit is reached, the command fails with `QueueFull`.
     pub async fn submit_encoded(
         &self,
         operation: OperationId,

@@ -1,12 +1,14 @@
 //! The client for programs on Tokio, with its handles for keyspaces, sessions, locks, leases, queues and watches.
 //!
-//! A keyspace is a named set of Raft groups that run the same state machine, and each key belongs to one group:
+//! A keyspace is a named set of Raft groups that run the same state machine. Each key belongs to one group. A program
+//! reaches that group in three steps:
 //!
-//! ```text
-//!   Client ──keyspace("orders")──> Keyspace<Map> ──of(key)──> Session<Map> ──call, ask──> the group that has the key
-//!                                                                 │
-//!                 one session for each group, opened by the first call that needs it, shared by all handles
-//! ```
+//! 1. `client.keyspace("orders")` returns a `Keyspace`.
+//! 2. `keyspace.of(key)` returns a `Session` handle for the group that has the key.
+//! 3. `session.call(..)` sends a command to the group, and `session.ask(..)` sends a query.
+//!
+//! These handles share one session for each group. The first call that needs the session opens it. An `OwnSession` is a
+//! separate session, whose lifetime the program controls.
 //!
 //! Most handles are defined in the folder `handles`. The blocking client (`sync`) compiles the same source files a
 //! second time. The files of this folder contain the parts that are specific to Tokio.

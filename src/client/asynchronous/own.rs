@@ -1,4 +1,4 @@
-//! The methods of `OwnSession` that are specific to the Tokio client.
+//! The Tokio-specific methods of `OwnSession`, a session that the program opens and closes explicitly.
 
 use super::own_session::OwnSession;
 use crate::calls::status::SessionState;
@@ -31,8 +31,8 @@ impl<M: Machine> OwnSession<M> {
         }
     }
 
-    /// Cancels a submitted command. The call then fails with `Refused(Skipped)`, or returns the command's output if the
-    /// cancellation came too late. Before that, the call may report `Fate::UnderWay` once more.
+    /// Cancels a submitted command. Await `call` to learn the result: `Refused(Skipped)` if the command was cancelled,
+    /// or its output if the cancellation came too late. The call may first report `Fate::UnderWay` once more.
     ///
     /// # Errors
     /// Returns `NotReached` if the client has ended, and `QueueFull` if the client's request queue is full.
@@ -49,6 +49,7 @@ impl<M: Machine> OwnSession<M> {
         self.typed().close().await
     }
 
+    /// Returns the driver's typed handle to this session, with the client's timeout.
     fn typed(&self) -> typed::Session<M> {
         typed::Session::of(self.own.session.within(self.client.driver().timeout()))
     }

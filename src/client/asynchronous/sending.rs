@@ -1,7 +1,10 @@
 //! Passes the calls of a `Session` to the Tokio driver, the task that owns the client's connections.
 //!
-//! `handles/calls.rs` is shared with the blocking client, and sends through the private methods of this file.
-//! `sync/sending.rs` has methods with the same names.
+//! `handles/calls.rs` is compiled into both the Tokio client and the blocking client. It sends through the private
+//! methods of this file, or through the methods with the same names in `sync/sending.rs`.
+//!
+//! A `Session` handle refers either to an `OwnSession`, which the program has opened explicitly, or to the group's
+//! *shared session*, which the client opens on demand.
 
 use super::session::Session;
 use crate::calls::fate::Fate;
@@ -46,6 +49,7 @@ impl<M: Machine> Session<M> {
         session
     }
 
+    /// Always succeeds at once: see `CallPermit`.
     pub(super) const fn acquire_permit(
         &self,
         _bytes: usize,
@@ -73,6 +77,8 @@ impl<M: Machine> Session<M> {
         Ok(())
     }
 
+    /// Sends a command in `session`, and waits for its outcome. `extra` says what the driver should report besides the
+    /// output. The deadline comes from `session`.
     pub(super) async fn send_command(
         &self,
         session: &driver::Session,
@@ -112,7 +118,7 @@ impl<M: Machine> Session<M> {
         fate.await
     }
 
-    /// Returns a new reader of the session's events.
+    /// Subscribes to the session's events.
     pub(super) async fn listen(
         &self,
         session: &driver::Session,

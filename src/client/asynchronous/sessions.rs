@@ -26,8 +26,8 @@ pub(super) struct Sessions(Mutex<BTreeMap<GroupId, SessionSlot>>);
 impl Sessions {
     /// Returns the shared session of a group, and opens it if there is none. Waits at most until `until_ns`.
     ///
-    /// Each call through the returned handle has a timeout of the time that was left until `until_ns`. If this function
-    /// opens the session, that time is measured before the opening, so even an immediate call can outlast `until_ns`.
+    /// The returned handle has a relative timeout for its calls: the time that remains until `until_ns`. If the session
+    /// must first be opened, the time spent on that is not subtracted. A call can then end later than `until_ns`.
     pub(super) async fn open(
         &self,
         client: &Client,
@@ -60,8 +60,8 @@ impl Sessions {
         Ok(session)
     }
 
-    /// Forgets the session `ended`, so that the next call opens a new one. Does nothing if the slot stays locked for
-    /// `lock_timeout`, because the task that holds the lock is already opening a new session.
+    /// Forgets the session `ended`, so that the next call opens a new one. Gives up if the slot stays locked for
+    /// `lock_timeout`. The task that holds the lock is then already opening a new session.
     pub(super) async fn forget_ended(
         &self,
         group: GroupId,
@@ -87,8 +87,8 @@ pub(super) struct OwnSessionGuard {
     pub(super) status: SessionStatus,
 }
 
-// Programs rely on handles being unwind safe. The compiler does not infer that, because the driver's session contains a
-// closure. That closure is only called when the session is dropped.
+// Programs rely on handles being unwind safe. The compiler cannot infer unwind safety here, because the driver's
+// session contains a closure. The closure is harmless, because it is called only when the session is dropped.
 impl UnwindSafe for OwnSessionGuard {}
 impl RefUnwindSafe for OwnSessionGuard {}
 

@@ -1,5 +1,4 @@
-//! The methods of the Tokio client that wait for a state change of the client, a lock or a lease, and the method that
-//! closes the client.
+//! Methods of the Tokio client that wait for a state change of the client, a lock or a lease. Also has `Client::close`.
 
 use super::client::Client;
 use super::lease_guard::LeaseGuard;
@@ -19,7 +18,8 @@ impl Client {
             .await
     }
 
-    /// Closes the client's sessions after all earlier calls, and shuts the client down for all its handles.
+    /// Closes the client's sessions once their earlier commands have been processed, and shuts the client down for all
+    /// its handles.
     ///
     /// # Errors
     /// Returns `TimedOut` if a group did not confirm in time that a session was closed. That session then expires after
@@ -30,7 +30,8 @@ impl Client {
 }
 
 impl LockGuard {
-    /// Waits until the state of the lock is `Doubtful` or `Lost`, and returns that state.
+    /// Waits until the program can no longer be sure that it holds the lock. Returns the lock's state, which is
+    /// `Doubtful` or `Lost`.
     pub async fn doubted(&self) -> LockState {
         let state = self.until_doubt(Duration::MAX).await;
         state.unwrap_or(LockState::Doubtful)

@@ -1,5 +1,7 @@
-//! The Tokio versions of the primitives with which the shared code in `handles` waits and spawns background work.
-//! `sync/waits.rs` has the blocking versions.
+//! Primitives for waiting and for spawning background work, on Tokio.
+//!
+//! The code in `handles` is shared between the Tokio client and the blocking client (`sync`). It uses these primitives
+//! in the former, and those of `sync/waits.rs` in the latter.
 
 use crate::error::ClientError;
 use core::future::poll_fn;
@@ -20,6 +22,7 @@ macro_rules! public_calls {
 }
 pub(super) use public_calls;
 
+/// Awaits `future`, or returns `None` after `timeout`.
 pub(super) async fn within<F: Future>(timeout: Duration, future: F) -> Option<F::Output> {
     tokio::time::timeout(timeout, future).await.ok()
 }

@@ -42,8 +42,9 @@ impl Watcher {
         poll_fn(|context| self.updates.poll_next(context)).await
     }
 
-    /// Returns whether the watch has caught up and is in contact with all its groups. A cache should check this before
-    /// it serves a read. Even if this returns `true`, some changes may still be waiting to be returned by `next`.
+    /// Returns whether the watch has caught up with all its groups, and is in contact with them. A program that
+    /// maintains a cache from the updates should check this before it serves a read. Even if this returns `true`, some
+    /// received changes may still be waiting to be returned by `next`.
     ///
     /// This method reads the clock, so its result is correct even immediately after the process was paused.
     #[must_use]

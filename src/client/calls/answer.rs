@@ -27,16 +27,17 @@ enum AnswerSlot<T> {
         /// Whether this is the final answer rather than an interim one.
         is_last: bool,
     },
-    /// The sender or the receiver was dropped, or the final answer was read.
+    /// Nothing more can be read. The receiver was dropped, the final answer was read, or the sender was dropped and
+    /// left no unread answer.
     Closed,
 }
 
-/// The sending half of the channel, with the permit that its request holds.
+/// The sending half of the channel. It also holds the `Permit` of the request that it answers.
 #[derive(Debug)]
 pub(crate) struct AnswerSender<T>(Arc<Mutex<AnswerSlot<T>>>, Permit);
 
-/// The capacity that a request occupies under a concurrency limit, if any. The capacity is freed when the last clone of
-/// the permit is dropped.
+/// A request's share of a concurrency limit, or `None` if the request is not limited. The share is returned when the
+/// last clone of the permit is dropped.
 pub(crate) type Permit = Option<Arc<dyn Any + Send + Sync>>;
 
 /// The receiving half of the channel. Resolves to `None` if the sender was dropped without an answer.
@@ -59,8 +60,8 @@ fn lock<T>(slot: &Mutex<AnswerSlot<T>>) -> MutexGuard<'_, AnswerSlot<T>> {
     slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Stores `next` and wakes the receiver, unless the slot is closed. The previous content is dropped after the lock is
-/// released, because its destructor may do more than free memory.
+/// Stores `next` and wakes the receiver, unless the slot is closed. The replaced or rejected content is dropped after
+/// the lock is released, because an answer's destructor can run arbitrary code.
 fn put<T>(slot: &Mutex<AnswerSlot<T>>, next: AnswerSlot<T>) {
     let mut guard = lock(slot);
     let before = match *guard {
@@ -74,7 +75,8 @@ fn put<T>(slot: &Mutex<AnswerSlot<T>>, next: AnswerSlot<T>) {
 }
 
 impl<T> AnswerSender<T> {
-    /// Makes the sender hold `permit` until the final answer is sent, even if the caller has dropped the receiver.
+    /// Makes the sender hold `permit` until the final answer is sent, even if the caller has dropped the receiver. Only
+    /// the Tokio client needs this, because a task can drop a call that is still in flight.
     #[cfg_attr(
         not(feature = "tokio"),
         expect(dead_code, reason = "only tasks drop their calls")
@@ -108,6 +110,7 @@ impl<T> AnswerSender<T> {
 }
 
 impl<T> Drop for AnswerSender<T> {
+    /// Makes an unread answer the final one. If there is none, closes the channel.
     fn drop(&mut self) {
         if let AnswerSlot::Filled { is_last, .. } = &mut *lock(&self.0) {
             *is_last = true;
@@ -231,7 +234,7 @@ mod tests {
         assert_eq!(waiting.join().expect("no panic"), None);
     }
 
-    /// If the receiver has not taken the interim answer yet, the last one replaces it.
+    /// The final answer replaces an interim answer that the receiver has not read yet.
     #[test]
     fn an_answer_comes_behind_what_was_told_before_it() {
         let (answer, mut awaited) = answer_channel();
@@ -249,7 +252,7 @@ mod tests {
         assert_eq!(awaited.wait(), None);
     }
 
-    /// An answer may hold something that must be released.
+    /// An answer can own a resource, so it must be dropped even if it is never read.
     #[test]
     fn an_answer_that_nobody_takes_is_dropped() {
         for is_gone_first in [true, false] {

@@ -23,8 +23,8 @@ use margay_wire::Refusal;
 use margay_wire::admin::{Map, SlotMap};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Whether an iteration of the driver's event loop changed anything. If not, the driver sleeps, which is safe because
-/// every source of change wakes it.
+/// Whether an iteration of the driver's event loop changed anything. The *driver* is the thread or task that does the
+/// client's I/O. After an `Idle` iteration, it sleeps until a request, a socket or a deadline wakes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     Idle,
@@ -32,13 +32,14 @@ pub(crate) enum Progress {
 }
 
 impl Progress {
+    /// Returns `Made` if either value is `Made`.
     pub(crate) fn and(self, other: Self) -> Self {
         if self == Self::Made { self } else { other }
     }
 }
 
-/// A call that waits for the result of a query. The protocol treats two other requests like queries: a command without
-/// a session, and a request for a group's `Identity`.
+/// A call that waits for the result of a query. It is also used for two other requests that the protocol treats like
+/// queries: a command without a session, and a request for a group's `Identity`.
 struct QueryCall {
     /// Whether the request is a command without a session. Unlike a query, such a command may change the state.
     is_sessionless_command: bool,
@@ -57,7 +58,8 @@ pub(super) struct CallTable {
     /// The sessions that were lost (ended without being closed by this client), each with the reason, oldest first. A
     /// session is removed when its last handle is dropped, or when the list is full.
     ended: VecDeque<(SessionKey, Refusal)>,
-    /// A lower bound on the deadlines that this table enforces itself. The protocol tracks the other deadlines.
+    /// A lower bound on the deadlines that `on_time` enforces. The protocol tracks the deadlines of queries and of
+    /// commands in flight.
     deadline_ns: u64,
 }
 
@@ -97,8 +99,8 @@ impl CallTable {
         self.sessions.is_empty() && !self.queries.values().any(is_awaited)
     }
 
-    /// Answers at once if the current cluster map contains `keyspace`. Otherwise, or if `keyspace` is `None`, requests
-    /// a newer map and answers later.
+    /// Handles a call for the cluster map. Answers at once if the current map contains `keyspace`. Otherwise, or if
+    /// `keyspace` is `None`, requests a newer map and answers later.
     pub(super) fn map(
         &mut self,
         protocol: &mut Protocol,
@@ -229,8 +231,8 @@ impl CallTable {
         command: Command,
     ) {
         let Some(calls) = self.sessions.get_mut(&session) else {
-            // Report why the session ended only if its group was deleted. Otherwise report `NotOpen`, which tells the
-            // caller that a new session could still run the command.
+            // If the group was deleted, report that. For any other reason, report `NotOpen`, which tells the caller
+            // that a new session could still run the command.
             let deleted = self.ended(session).filter(|why| *why == Refusal::NotFound);
             let error = deleted.map_or(SubmitError::NotOpen.into(), ClientError::Refused);
             command.answer.send(Fate::NotSent(error));
@@ -320,7 +322,8 @@ impl CallTable {
         found.map(|(_, refusal)| *refusal)
     }
 
-    /// Closes a session whose last handle was dropped, and forgets the reason if the session was lost.
+    /// Called when the last handle of a session was dropped. Closes the session, and discards any recorded reason for
+    /// its loss.
     pub(super) fn release(&mut self, protocol: &mut Protocol, session: SessionKey) {
         self.ended.retain(|(ended, _)| *ended != session);
         if let Some(calls) = self.sessions.get_mut(&session) {
@@ -337,8 +340,8 @@ impl CallTable {
         }
     }
 
-    /// Answers the calls for which the protocol has a result, and updates the status of sessions that were confirmed or
-    /// suspended.
+    /// Answers the calls for which the protocol has a result. Also updates the status of each session that its group
+    /// has just confirmed as alive, or that was suspended for lack of such confirmations.
     pub(super) fn deliver(&mut self, protocol: &mut Protocol) -> Progress {
         let mut progress = Progress::Idle;
         while self.deliver_one(protocol) == Progress::Made {
@@ -359,6 +362,7 @@ impl CallTable {
         progress
     }
 
+    /// Handles the protocol's next completion. Returns `Idle` if there is none.
     fn deliver_one(&mut self, protocol: &mut Protocol) -> Progress {
         let Some(completion) = protocol.next_completion() else {
             return Progress::Idle;
@@ -442,8 +446,8 @@ impl CallTable {
         self.ended.push_back((session, refusal));
     }
 
-    /// Fails the calls whose deadline has passed while they wait for a map, for a session to open or close, or for
-    /// their command to be sent.
+    /// Fails the overdue calls among those that wait in this table: for a map, for a session to open or close, or for a
+    /// command to be sent.
     pub(super) fn on_time(&mut self, protocol: &mut Protocol, now_ns: u64) {
         if self.deadline_ns > now_ns {
             return;
@@ -467,7 +471,8 @@ impl CallTable {
     }
 }
 
-/// Returns the most specific error for a request to `group` that has timed out.
+/// Returns the most specific error for a request to `group` that has timed out. `Protocol::stranger` takes precedence:
+/// it returns a refusal if the client is rejected at all its addresses.
 fn timeout_error(protocol: &Protocol, group: GroupId) -> ClientError {
     if let Some(refusal) = protocol.stranger() {
         return ClientError::Refused(refusal);

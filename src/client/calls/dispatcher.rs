@@ -1,12 +1,10 @@
 //! Dispatches the requests of a client's handles to its table of open calls, and shuts the client down.
 //!
-//! The client's driver (the thread or task that does its I/O) owns a `Dispatcher` and calls it from its event loop. A
-//! client that shuts down first closes its sessions, so that their locks are freed without waiting for the session
-//! timeout:
+//! The client's driver (the thread or task that does its I/O) owns a `Dispatcher` and calls it from its event loop.
 //!
-//! ```text
-//!   Running ──end requested, or last handle gone──> Ending ──sessions closed, or deadline passed──> (finish)
-//! ```
+//! The shutdown begins when a handle requests it, or when the last handle is dropped. The client first closes its
+//! sessions, so that their locks are freed without waiting for the session timeout. When the sessions are closed and
+//! the awaited queries are answered, or when the deadline has passed, the driver calls `finish`.
 
 use super::call_table::{CallTable, Progress};
 use super::request::{Request, Result};
@@ -35,8 +33,8 @@ pub(crate) struct Dispatcher {
     state: StatePublisher,
 }
 
-/// Publishes the `ClientState` to the client's handles. Publishes `Closed` on drop, so that the handles see that state
-/// however the driver ends.
+/// Publishes the `ClientState` to the client's handles. Dropping it publishes `Closed`, so that the handles see this
+/// state no matter how the driver ends.
 struct StatePublisher {
     shared: WatchCell<ClientState>,
     /// A copy of the published state, so that an unchanged state wakes no handle.
@@ -124,7 +122,7 @@ impl Dispatcher {
                 deadline_ns,
                 answer,
             } => calls.map(protocol, keyspace.as_deref(), deadline_ns, answer),
-            // The request's answer channel is dropped, so the caller learns that the client was closed.
+            // Ignoring the request drops its answer channel, from which the caller learns that the client was closed.
             Request::Open { .. } | Request::Ask { .. } | Request::Identify { .. } if is_ending => {}
             Request::Open {
                 group,
@@ -214,7 +212,7 @@ impl Dispatcher {
     /// Completes the shutdown:
     ///
     /// * Fails the commands that still wait in their session's queue.
-    /// * Handles the `late` requests, which the driver had not taken from its queue yet.
+    /// * Handles `late`, the requests that the driver had not taken from its queue yet.
     /// * Reports to the senders of `Request::End` whether the shutdown finished in time.
     pub(crate) fn finish(
         &mut self,

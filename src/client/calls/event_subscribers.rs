@@ -1,9 +1,10 @@
 //! Distributes the events of one session to its readers. An event is a message from the group's state machine to the
 //! session.
 //!
-//! Each reader has its own queue (a `Mailbox`), and receives the events that arrive after it has subscribed. Events can
-//! arrive before the program has had a chance to subscribe. A new session therefore buffers its events for the first
-//! reader, until it submits its first command or query.
+//! Each reader has its own queue (a `Mailbox`), and receives the events that arrive after it has subscribed. But events
+//! can arrive before the program has had a chance to subscribe. So a new session buffers its events for the first
+//! reader. If the program sends a command or a query without having subscribed, the buffering stops and the buffer is
+//! discarded.
 
 use crate::calls::mailbox::{EventReader, Mailbox, mailbox};
 use crate::calls::status::SessionStatus;
@@ -15,17 +16,18 @@ use std::sync::Arc;
 /// because the program may never read events.
 const UNCLAIMED_BYTES_MAX: usize = 2 * margay_machine::EVENT_BYTES_MAX;
 
-/// The event readers of an open session. An event is discarded if there is no reader and `unclaimed` is `None`.
+/// The event readers of an open session.
 #[derive(Debug)]
 pub(super) struct EventSubscribers {
     session: SessionId,
     /// The number of the last event that was distributed.
     last_number: u64,
     mailboxes: Vec<Mailbox>,
-    /// A reader that has buffered the events since the session opened. The first subscriber gets this reader, unless
-    /// the session submits a command or a query before that.
+    /// The reader that buffers events until the program first subscribes, and is then handed over. `None` after that,
+    /// or after `on_call` has discarded it.
     unclaimed: Option<EventReader>,
-    /// The session's status, if the readers report when the session is suspended and resumes.
+    /// The session's status, from which the readers report `Suspended` and `Resumed`. `None` if the program does not
+    /// observe the session's state.
     status: Option<SessionStatus>,
 }
 

@@ -1,7 +1,7 @@
 //! Defines `Fate`, the outcome of a command or a query as far as the client knows it.
 //!
 //! A caller that gets no output must know whether its command was applied, to decide whether it can safely retry. The
-//! blocking client and the Tokio client classify outcomes in the same way:
+//! blocking client and the Tokio client classify the outcome of a command in a session in the same way:
 //!
 //! | outcome | cause | applied |
 //! | --- | --- | --- |
@@ -9,8 +9,8 @@
 //! | `NotSent` | a queue was full, the group lacked space, or the command was too large | never |
 //! | `NotSent` | the deadline passed, or the session or client ended, before the command was sent | never |
 //! | `NotSent` | the command was cancelled while it was still queued in the client | never |
-//! | `Refused` | the cluster refused the command, or a later cancellation was in time | never |
-//! | `OutputGone` | the command was applied long ago, or its output is too large or does not decode | once |
+//! | `Refused` | the cluster refused the command, or it was cancelled in time after it was sent | never |
+//! | `OutputGone` | the output is no longer stored, is too large, or does not decode | once |
 //! | `UnderWay` | the command was sent, and its deadline has passed | at most once, possibly later |
 //! | `Unknown` | the command was sent, and then its session or client ended | at most once |
 //!
@@ -39,16 +39,19 @@ pub struct Reply {
 pub enum Fate<T = Reply> {
     /// The command was applied exactly once, or the query was answered. Holds the output.
     Done(T),
-    /// The command was not applied and never will be. It is safe to retry.
+    /// The command was not applied and never will be. It is safe to retry. Despite the name, this includes some
+    /// commands that were sent but had no effect.
     NotSent(ClientError),
     /// The command was not applied, because the cluster refused it or the caller cancelled it in time. A retry of a
     /// refused command is normally refused again.
     Refused(ClientError),
     /// The command was applied once, but its output is not available.
     OutputGone(ClientError),
-    /// The command has not been answered yet. Normally it was sent, but if the timeout of a blocking `wait` has passed,
-    /// it may still be queued in the client. While its session is open, it may still be applied, at most once and
-    /// before the session's next command. A call returned by `submit` can be awaited again, or cancelled.
+    /// The command is still in progress. While its session is open, it may still be applied, at most once and before
+    /// the session's next command. A call returned by `submit` can be awaited again, or cancelled.
+    ///
+    /// Normally the command has been sent. After a blocking `wait` has timed out, it may also still be queued in the
+    /// client.
     UnderWay(ClientError),
     /// The command was applied once or not at all, and the client cannot tell which. A retry may apply it a second
     /// time.
@@ -128,19 +131,19 @@ impl Fate {
 /// The text of an `OutcomeUnknown` error when the reason for the loss of the session is not known.
 pub(crate) const LOST: &str = "the session was lost";
 
-/// The output of a command, with details about its delivery. A command of consistency level `Linearizable` also waits
-/// until the events that it publishes have been received.
+/// The output of a command, with details about the delivery of the events that the command published. The call of a
+/// command with the consistency level `Linearizable` waits for that delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Delivered<T> {
     /// The output of the command.
     pub output: T,
-    /// Whether every session to which the command published events has received them or has ended. The owner of an
-    /// expired [`OwnSession`](crate::sync::OwnSession) was warned that it might miss events, because such a session is
-    /// suspended first.
+    /// Whether every session to which the command published events has either received them or ended. An
+    /// [`OwnSession`](crate::sync::OwnSession) is suspended before it expires, which warns its owner that it may miss
+    /// events.
     ///
-    /// If this is `false` for a command of level `Linearizable`, either a session has lost the events, or the command
-    /// stopped waiting and the events may still arrive. For a command of a lower level, this is always `false`.
+    /// For a command of the level `Linearizable`, `false` means that a session has lost the events, or that the wait
+    /// timed out and the events may still arrive. For a command of a lower level, this is always `false`.
     pub is_received_by_all: bool,
     /// Whether the command had already been applied under the same idempotency key before this call began. `output` is
     /// then the output of that earlier call.
@@ -149,8 +152,8 @@ pub struct Delivered<T> {
 
 /// Decodes the output of a command without a session (consistency level `None`).
 ///
-/// The protocol treats such a command like a query, so its errors claim that nothing has changed. But a command may
-/// have had an effect even though it returned no output. This function corrects those errors.
+/// The protocol treats such a command like a query, so it reports errors which imply that nothing has changed. But the
+/// command may have been applied. This function replaces those errors with `NoOutput` or `OutcomeUnknown`.
 pub(crate) fn loose_output<O: DecodeOwned>(fate: Fate) -> Result<O, ClientError> {
     fate.decoded().into_result().map_err(|error| {
         if error == ClientError::Refused(Refusal::OutputTooLarge) {
@@ -178,8 +181,8 @@ mod tests {
         assert_eq!(error.conclusion(), Conclusion::Unknown);
     }
 
-    /// For example, the server has another version of the machine. The command was applied, but its result cannot be
-    /// read.
+    /// A command can be applied and still have an output that does not decode, for example if the server has another
+    /// version of the machine.
     #[test]
     fn an_output_that_cannot_be_read_is_gone() {
         let fate = |bytes: &[u8]| {

@@ -3,14 +3,15 @@
 //! `margay_client::sync::Client` first wait for capacity, and fail with `TimedOut` if there is none in time.
 
 /// The minimum number of requests that fit into the queue to the client's driver (the thread or task that does its
-/// I/O). The queue has `SESSIONS_MAX` further slots, which other requests can use unless sessions have reserved them.
+/// I/O). The queue has `SESSIONS_MAX` further slots. On Tokio, each session reserves one of them for its closing. Any
+/// request can use the slots that are not reserved.
 ///
 /// Test: `a_full_queue_refuses_at_once_and_nothing_of_it_is_sent`.
 pub const REQUESTS_MAX: usize = 1_024;
 
-/// The maximum number of sessions that are open, opening or closing. Each lock, each `Taker` of a queue and each
-/// watched group uses a session. With `margay_client::Client`, the client for Tokio, a call that needs a further
-/// session waits until its deadline for another session to end.
+/// The maximum number of sessions that are open, opening or closing. A session is needed for each lock, for each
+/// consumer of a queue (`Taker`), and for each group in a watch. At the limit, the Tokio client
+/// (`margay_client::Client`) waits for a session to end, until the call's deadline.
 ///
 /// Test: `a_client_with_many_sessions_opens_no_more_until_one_has_ended`.
 pub const SESSIONS_MAX: usize = 4_096;
@@ -37,8 +38,8 @@ pub const QUERIES_MAX: usize = 4_096;
 /// Test: `a_call_for_a_map_beside_too_many_that_wait_is_refused`.
 pub const MAP_CALLS_MAX: usize = 256;
 
-/// The maximum number of lost sessions for which the client remembers the reason. Beyond this limit, the oldest reason
-/// is forgotten.
+/// The maximum number of lost sessions for which the client remembers why they ended. A session is *lost* if it ends
+/// without being closed by this client. Beyond this limit, the oldest reason is forgotten.
 pub const ENDED_SESSIONS_MAX: usize = 4_096;
 
 /// The maximum number of requests that the driver takes from its queue before it polls the sockets.

@@ -8,6 +8,8 @@
 //! * The *stamp* distinguishes different groups that were given the same id.
 //! * The *recovery number* changes with each forced recovery, in which an operator lets the group continue without its
 //!   quorum. A recovery may discard log entries.
+//!
+//! On request, a group reports its `Identity`: these two values, and the name that its state machine declares.
 
 use crate::calls::answer::{AnswerReceiver, AnswerSender, answer_channel};
 use crate::calls::fate::{Fate, Reply};
@@ -28,8 +30,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The maximum number of groups that `identify` queries concurrently.
 const GROUPS_AT_ONCE: usize = 256;
 
-/// The names of built-in state machines that a server may have reused for a custom machine. Such a name alone does not
-/// reveal the type of the machine.
+/// The names of built-in state machines under which a server may have registered a custom machine instead. For these
+/// names, the client must ask the group which machine it runs.
 const REPLACEABLE_MACHINES: [&str; 3] = ["lock", "queue", "kv"];
 
 /// The request queue of a client's driver (the thread or task that does its I/O).
@@ -38,8 +40,8 @@ pub(crate) trait RequestQueue: Sync {
     fn put(&self, request: Request) -> impl Future<Output = Result<()>> + Send;
     /// Returns the error to report when the driver has ended.
     fn closed_error(&self) -> ClientError;
-    /// Returns two settings for a call that begins now: the replica that should answer if the call has no session, and
-    /// the deadline.
+    /// Returns two settings for a call that begins now. The first selects the replica that answers a call without a
+    /// session. The second is the call's deadline.
     fn read_at_and_deadline(&self) -> (ReadAt, u64);
 }
 
@@ -47,6 +49,7 @@ pub(crate) trait RequestQueue: Sync {
 #[derive(Debug, Default)]
 pub(crate) struct StampCache(Mutex<BTreeMap<GroupId, Stamp>>);
 
+/// Sends the request that `make` builds around an answer channel, and waits for the answer.
 async fn request<T>(
     queue: &impl RequestQueue,
     make: impl FnOnce(AnswerSender<T>) -> Request,
@@ -69,8 +72,10 @@ pub(crate) async fn fetch_stamp(queue: &impl RequestQueue, group: GroupId) -> Re
     }
 }
 
-/// Asks each group for its `Identity`, and returns the replies in the order of `groups`. Each item of `groups` also has
-/// a log index. The group's reply has a lower index only if the group has not reached the given one.
+/// Asks each group for its `Identity`, and returns the replies in the order of `groups`.
+///
+/// Each group is paired with a log index to check. If `Reply::index` is lower than that index, the group's log has not
+/// reached it. Pass `Index::ZERO` to check nothing.
 async fn identify(
     queue: &impl RequestQueue,
     groups: &[(GroupId, Index)],
@@ -101,8 +106,9 @@ async fn identify(
     Ok(replies)
 }
 
-/// Returns the groups that are unknown to the cluster map, even after fetching a newer map. A group that is known to be
-/// deleted does not count. A query to an unknown group would wait until its deadline for the group to be created.
+/// Returns those groups of `positions` that are neither in the cluster map nor known to be deleted, even after fetching
+/// a newer map. The caller should not query them, because such a query would wait until its deadline for the group to
+/// be created.
 async fn unmapped(
     queue: &impl RequestQueue,
     positions: &[(GroupId, Index)],
@@ -126,6 +132,9 @@ fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
 
 /// Returns the slots of a keyspace, which map its keys to groups. Fails if the keyspace runs a state machine other than
 /// `M`.
+///
+/// The group is not asked if the machine's registered name is enough: it equals `M::NAME`, or `M` declares no name and
+/// the registered name is not that of a built-in machine. A name in `REPLACEABLE_MACHINES` is never enough.
 pub(crate) async fn fetch_slots<M: Machine>(
     queue: &impl RequestQueue,
     known: &SlotMap,
@@ -139,7 +148,7 @@ pub(crate) async fn fetch_slots<M: Machine>(
     if M::NAME.map_or(!is_ready, |own| own == keyspace.machine) && !is_replaceable {
         return Ok(slots);
     }
-    // A server can register any machine under any name, so ask the group which type of machine it runs.
+    // The registered name does not settle the question, so ask the group which machine it runs.
     let group = *keyspace.groups.first().ok_or_else(missing)?;
     let reply = identify(queue, &[(group, Index::ZERO)]).await?.remove(0);
     let is_other = match reply {
@@ -154,7 +163,8 @@ pub(crate) async fn fetch_slots<M: Machine>(
     }
 }
 
-/// Returns the slots of a keyspace, which map its keys to groups, and the names of the state machine that it runs.
+/// Returns the slots of a keyspace, which map its keys to groups, and the two names of its state machine. One is the
+/// name under which the server has registered the machine, and the other is the name that the machine declares.
 pub(crate) async fn fetch_machine(
     queue: &impl RequestQueue,
     known: &SlotMap,
@@ -187,7 +197,8 @@ impl StampCache {
     ) -> Result<Token> {
         let (cluster, mut seen) = request(queue, Request::Positions).await?;
         seen.retain(|group, _| only.is_none_or(|only| only == *group));
-        // A client without a session in a recovered group knows only the count of its recoveries, not its number.
+        // Until a session or a token has revealed a group's recovery number, `seen` holds only the count of its
+        // recoveries. A token needs the number, so ask those groups, and also the groups whose stamp is not cached.
         let lacks_number = |recovery: u32| recovery > 0 && is_count(recovery);
         let unknown: Vec<(GroupId, Index)> = seen
             .iter()
@@ -211,9 +222,9 @@ impl StampCache {
         Ok(Token::new(cluster, positions.collect()))
     }
 
-    /// Validates a token against its groups, and makes the client's later queries wait for the token's indexes. An
-    /// invalid token is rejected as a whole, because an index that is never reached would block all queries of its
-    /// group.
+    /// Accepts a token: checks it against its groups, and makes the client's later queries wait for the token's
+    /// indexes. An invalid token is rejected as a whole, because an index that is never reached would block all queries
+    /// of its group.
     pub(crate) async fn at_least(
         &self,
         queue: &impl RequestQueue,
@@ -249,15 +260,15 @@ impl StampCache {
                 Err(error) => return Err(error),
             }
         }
-        // The token's creator may not have known yet that one of its keyspaces was deleted. The positions in the other
-        // groups are still valid, so fail only if all groups are gone.
+        // Tolerate groups that are deleted or unknown, unless the token has no others. Its creator may not have known
+        // that one of its keyspaces was deleted.
         if gone.len() == token.positions().len()
             && let Some(error) = gone.pop()
         {
             return Err(error);
         }
-        // A group may be missing only because the map is out of date, so queries must still wait for the positions that
-        // could not be checked.
+        // A group may be unknown only because the map is out of date. So accept its position unchecked, and let queries
+        // wait for it too.
         self.lock()
             .extend(unchecked.iter().map(|it| (it.group, it.stamp)));
         Ok(queue

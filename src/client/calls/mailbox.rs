@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The overhead that is added to the size of each event's payload when it is counted against the queue's limit.
+/// The number of bytes that each event counts against the queue's limit, in addition to its payload.
 const OVERHEAD_BYTES: usize = 64;
 
 /// The number of unwanted events after which `poll_until` yields, so that its caller can check its timeout.
@@ -29,7 +29,8 @@ struct UnreadEvents {
     events: VecDeque<(u64, Index, Arc<[u8]>)>,
     /// The total size of `events`, including overhead.
     bytes: usize,
-    /// An optional limit below `UNREAD_EVENT_BYTES_MAX`. The program may change its value at any time.
+    /// A limit on `bytes` that the program has set, and may change at any time. `UNREAD_EVENT_BYTES_MAX` applies in any
+    /// case.
     bytes_max: Option<Arc<AtomicUsize>>,
     /// Why the session ended, once it has ended.
     end: Option<Refusal>,
@@ -49,8 +50,8 @@ pub(crate) struct EventReader {
     last: u64,
     /// Whether the reader has reported the end of the session.
     is_over: bool,
-    /// The status of the session, or `None` if the reader does not report suspensions. A session is *suspended* while
-    /// its group has not confirmed it for so long that it may expire.
+    /// The status of the session, or `None` if the reader does not report suspensions. A session is *suspended* if its
+    /// Raft group has not confirmed it recently, so that it may expire at any moment.
     pub(crate) status: Option<SessionStatus>,
     /// Whether the reader has reported `Suspended`, and no `Resumed` since.
     is_suspended: bool,
@@ -126,6 +127,7 @@ impl Mailbox {
         self.change(|_| {});
     }
 
+    /// Applies `change` to the queue, and wakes the reader after the lock is released.
     fn change(&self, change: impl FnOnce(&mut UnreadEvents)) {
         let mut unread = lock(&self.0);
         change(&mut unread);
@@ -147,19 +149,22 @@ impl EventReader {
         lock(&self.unread).bytes_max = Some(bytes_max);
     }
 
+    /// Returns the log index of the oldest unread event.
     #[cfg(feature = "tokio")]
     pub(crate) fn unread_index(&self) -> Option<Index> {
         lock(&self.unread).events.front().map(|it| it.1)
     }
 
-    /// Polls for the next event. The end of the session is reported once as an error, and after that as `None`.
+    /// Polls for the next event. These notices are returned as errors: a suspension of the session, its resumption, a
+    /// gap in the events, and the end of the session. After the end has been reported, returns `None`.
     pub(crate) fn poll_next<E: DecodeOwned>(
         &mut self,
         context: &Context<'_>,
     ) -> Poll<Option<Result<E, EventError>>> {
         let mut unread = lock(&self.unread);
         // Report a suspension ahead of the unread events. Otherwise, the program could take those events as a sign that
-        // it is up to date.
+        // it is up to date. For the same reason, a session that was lost counts as suspended if it has unread events.
+        // An ended session never reports `Resumed`.
         let is_suspended = match self.status.as_ref().map(|it| it.value().state()) {
             None | Some(SessionState::Open) => false,
             Some(SessionState::Suspended) => true,

@@ -1,9 +1,11 @@
 //! Tracks a call that waits for a new cluster map (the list of nodes, keyspaces and Raft groups).
 //!
-//! A node that has no contact with a quorum of the metadata group marks its map as *unconfirmed*, because the map may
-//! be out of date. `Protocol`, the client's I/O-free state machine, then searches for a confirmed map for a limited
-//! time. During the first half of its timeout, a call waits for the end of that search. After that, it accepts an
-//! unconfirmed map at once.
+//! The map comes from the Raft group that holds the cluster's metadata. A node that has no contact with a quorum of
+//! that group marks its map as *unconfirmed*, because the map may be out of date. `Protocol`, the client's I/O-free
+//! state machine, then searches for a confirmed map for a limited time.
+//!
+//! In the first half of its timeout, a call accepts an unconfirmed map only when that search has ended. In the second
+//! half, it accepts such a map at once.
 
 use super::request::Result;
 use crate::calls::answer::AnswerSender;
@@ -56,6 +58,8 @@ impl MapCall {
         self.has_map(protocol) || is_wrong_cluster(protocol)
     }
 
+    /// Returns whether an acceptable map has arrived. `Protocol::has_map` waits for the search for a confirmed map, and
+    /// `has_any_map` does not.
     fn has_map(&self, protocol: &Protocol) -> bool {
         match self.accept_unconfirmed_ns {
             Some(_) => protocol.has_map(self.number),
@@ -82,7 +86,8 @@ impl MapCall {
     }
 }
 
-/// Returns whether all addresses that the user gave belong to clusters whose name is not the expected one.
+/// Returns whether the client never got a map, and all addresses that the user gave belong to a cluster other than the
+/// expected one.
 fn is_wrong_cluster(protocol: &Protocol) -> bool {
     protocol.map().is_none() && protocol.stranger() == Some(Refusal::OtherCluster)
 }

@@ -10,9 +10,13 @@
 //!      └────────────── answers ──────────────┘
 //! ```
 //!
-//! The driver passes requests to `Dispatcher::on_request`, has `deliver` collect the protocol's completions, and passes
-//! the time to `on_time`. Each result goes to the call that waits for it, or is discarded if that call was dropped. The
-//! module `fate` defines what a result says about whether a command was applied.
+//! The driver calls three main methods of the `Dispatcher`:
+//!
+//! * `on_request` takes a request from a handle.
+//! * `deliver` sends each completion to the call that waits for it, or discards it if that call was dropped.
+//! * `on_time` advances the clock, and fails overdue calls.
+//!
+//! The module `fate` defines the outcomes of a call, which say whether a command was applied.
 
 pub(crate) mod answer;
 pub(crate) mod answered;
@@ -32,9 +36,9 @@ pub(crate) mod watch_cell;
 pub(crate) use call_table::Progress;
 pub(crate) use dispatcher::Dispatcher;
 
-/// Returns the latest time at which a waiting call may still be sent. The last tenth of the remaining time is reserved
-/// for the response. Without that margin, an overloaded client would send each call just before its deadline, and every
-/// outcome would be unknown.
+/// Returns the time until which a call may wait for capacity before it is sent. That is nine tenths of the way from
+/// `now_ns` to `deadline_ns`, which leaves the last tenth for the response. Without that margin, an overloaded client
+/// would send each call just before its deadline, and would get no response in time.
 pub(crate) const fn send_deadline_ns(now_ns: u64, deadline_ns: u64) -> u64 {
     deadline_ns - deadline_ns.saturating_sub(now_ns) / 10
 }

@@ -33,8 +33,8 @@ pub(crate) struct Command {
     pub(crate) extra: ExtraAnswer,
 }
 
-/// A second result that the caller of a command wants besides the output. The driver sends this result before the
-/// output.
+/// A second result that the caller of a command wants besides the output. The driver sends the second result first, so
+/// it is available when the output arrives.
 #[derive(Debug)]
 pub(crate) enum ExtraAnswer {
     Nothing,
@@ -46,8 +46,8 @@ pub(crate) enum ExtraAnswer {
 }
 
 impl ExtraAnswer {
-    /// Returns a closure that creates a new `ExtraAnswer` for each attempt to send a command. The closure stores the
-    /// receiver of the latest attempt in `last_receiver`.
+    /// Returns a closure that creates a new `ExtraAnswer` for each attempt to send a command. `extra` is the
+    /// constructor of the wanted variant. The closure stores the receiver of the latest attempt in `last_receiver`.
     pub(crate) fn per_attempt<T>(
         extra: fn(AnswerSender<T>) -> Self,
         last_receiver: &mut Option<AnswerReceiver<T>>,
@@ -77,8 +77,8 @@ pub(crate) enum Request {
         deadline_ns: u64,
         answer: AnswerSender<Result<SlotMap>>,
     },
-    /// Opens a session. If `strategy.renewal` is set, the program can observe the session's state through a
-    /// `SessionStatus`, and through the session's event readers.
+    /// Opens a session. `strategy.renewal` makes the client have the session confirmed regularly. If it is set, the
+    /// program can observe the session's state, through a `SessionStatus` and through the session's event readers.
     Open {
         group: GroupId,
         deadline_ns: u64,
@@ -101,7 +101,8 @@ pub(crate) enum Request {
         bytes: Vec<u8>,
         answer: AnswerSender<Fate>,
     },
-    /// Asks a group for its `Identity`, and whether it has reached the given log index.
+    /// Asks a group for its `Identity`, which distinguishes it from other groups that had the same id. Also asks
+    /// whether the group has reached the given log index.
     Identify {
         position: (GroupId, Index),
         read_at: ReadAt,
@@ -110,8 +111,8 @@ pub(crate) enum Request {
     },
     /// Asks for the id of the cluster, and for the position up to which the client has seen each group's log.
     Positions(AnswerSender<(ClusterId, SeenPositions)>),
-    /// Asks which of these groups are too new for the current map. Such a group is neither in the map nor known to be
-    /// deleted.
+    /// Asks which of these groups are neither in the current cluster map nor known to be deleted. They may be newer
+    /// than the map.
     Unmapped(Vec<GroupId>, AnswerSender<Vec<GroupId>>),
     /// Makes later queries reflect at least these log positions.
     AtLeast(Vec<Position>),
@@ -127,7 +128,8 @@ pub(crate) enum Request {
         deadline_ns: u64,
         answer: AnswerSender<Result<()>>,
     },
-    /// Asks why a session was lost. The answer is `None` if no loss is recorded for it.
+    /// Asks why a session was lost, meaning that it ended without being closed by this client. The answer is `None` if
+    /// no loss is recorded for it.
     Ended {
         session: SessionKey,
         answer: AnswerSender<Option<Refusal>>,
@@ -137,7 +139,8 @@ pub(crate) enum Request {
         session: SessionKey,
         answer: AnswerSender<Option<u32>>,
     },
-    /// Asks which nodes the client failed to reach, and whether its cluster map is unconfirmed.
+    /// Asks which nodes the client failed to reach, and whether its cluster map came from a node that has no contact
+    /// with a quorum.
     Contact(AnswerSender<Contact>),
     /// Closes a session whose last handle was dropped.
     Release(SessionKey),
@@ -154,7 +157,7 @@ pub(crate) struct ReleaseHook(Option<Box<dyn FnOnce(SessionKey) + Send + Sync>>,
 
 impl ReleaseHook {
     /// Creates a hook that calls `release` when the last handle of the session is dropped. `permit` is held until the
-    /// last handle is gone and the session is closed.
+    /// last handle is gone and the session is closed. Only the Tokio client uses such hooks.
     #[cfg_attr(
         not(feature = "tokio"),
         expect(dead_code, reason = "only tasks hold sessions by handles")
@@ -192,8 +195,8 @@ impl core::fmt::Debug for ReleaseHook {
 pub(crate) struct SessionGuard {
     pub(crate) key: SessionKey,
     pub(crate) status: Option<SessionStatus>,
-    /// Whether the command of the session's idempotency key had already been applied when the session opened. This
-    /// matters only for a session that was opened to run one command under such a key.
+    /// Only for a session that was opened to run one command under an idempotency key: whether that command had already
+    /// been applied when the session opened.
     pub(crate) was_used: bool,
     release: ReleaseHook,
 }

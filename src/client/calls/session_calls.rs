@@ -1,23 +1,19 @@
 //! Tracks one session for the client's driver (the thread or task that does its I/O): the session's stage, and the
 //! calls that wait on it.
 //!
-//! ```text
-//!   Opening ──opened──> Open ──close, release──> Closing ──closed──> (removed)
-//!      └──────── timed out ─────────────────────────▲
-//! ```
+//! A session is `Opening`, then `Open`, then `Closing`. If the opening times out, it goes directly to `Closing`.
 //!
-//! The protocol accepts only a limited *window* of commands in flight per session, and gives each a sequence number.
-//! Further commands wait here. When the deadline of a command passes, the result depends on the queue that it is in:
+//! A command passes through two queues. The protocol (the client's I/O-free state machine) accepts only a limited
+//! *window* of commands per session, and gives each a sequence number.
 //!
-//! ```text
-//!   submitted ──> waiting (no number yet) ──window not full──> in flight (numbered) ──> answered
-//!                    └─ timeout: fails, is never sent             └─ timeout: `UnderWay`, stays in flight
-//! ```
+//! 1. The command stays in `waiting` while the window is full. If its deadline passes there, it fails and is never
+//!    sent.
+//! 2. It then moves to `in_flight`. If its deadline passes there, the caller gets `Fate::UnderWay`. The command keeps
+//!    its position, and the caller gets the final outcome later. `on_overdue` describes an exception.
 //!
 //! Invariants:
 //! * Commands pass through both queues in the order in which they were submitted.
-//! * The commands in flight here are exactly those in flight in the protocol. A command that times out in flight keeps
-//!   its position. Its call also receives the final outcome, unless `on_overdue` has already failed the call.
+//! * The commands in `in_flight` are exactly those in flight in the protocol.
 //! * The protocol is asked to close a session only when no command is waiting.
 
 use super::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
@@ -77,8 +73,8 @@ pub(super) struct SessionCalls {
     waiting: VecDeque<Command>,
     waiting_bytes: usize,
     in_flight: VecDeque<InFlightCommand>,
-    /// The calls whose commands were in flight when the session was lost. They wait here for `end`, because the
-    /// protocol reports the reason for the loss only after it has completed the commands.
+    /// The calls whose commands were in flight when the session was lost. `end` answers them, because the protocol
+    /// reports the reason for the loss only after it has completed the commands.
     unknown_outcomes: Vec<AnswerSender<Fate>>,
     close_waiters: Vec<CloseWaiter>,
     /// The readers of the session's events. `None` until the session has opened.
@@ -126,7 +122,8 @@ impl SessionCalls {
     /// was dropped, the guard is dropped too, which runs the session's `ReleaseHook`.
     pub(super) fn on_opened(&mut self, key: SessionKey, id: SessionId, protocol: &Protocol) {
         self.status = self.is_watched.then(|| {
-            // The defaults apply if the protocol has already lost the session. A later completion reports that loss.
+            // If the protocol has already lost the session, the values fall back to 0. A later completion reports that
+            // loss.
             SessionStatus::new(SessionFacts {
                 id,
                 recoveries: protocol.recoveries(key).unwrap_or(0),
@@ -151,8 +148,9 @@ impl SessionCalls {
         }
     }
 
-    /// Called when the group has confirmed the session, or when the session was suspended for lack of confirmations.
-    /// Updates the status, and closes the session if its `close_after_ns` has passed.
+    /// Called when the group has confirmed that the session is alive, or when the session was suspended for lack of
+    /// such confirmations. Updates the status. Closes the session if the time `SessionFacts::close_after_ns` has
+    /// passed.
     pub(super) fn on_changed(&mut self, key: SessionKey, protocol: &mut Protocol) {
         if let Some((status, confirmed_ns)) = self.status.as_ref().zip(protocol.confirmed_ns(key)) {
             status.change(|known| known.confirmed_ns = confirmed_ns);
@@ -230,8 +228,9 @@ impl SessionCalls {
         }
     }
 
-    /// Called when the protocol has completed a command. Answers the command's call, unless the outcome is unknown, in
-    /// which case `end` answers it. `is_received` returns whether all sessions have received the command's events.
+    /// Called when the protocol has completed a command. Sends the outcome `fate` to the caller. An unknown outcome is
+    /// held back until `end`, which knows the reason. `is_received` returns whether all sessions have received the
+    /// command's events.
     ///
     /// # Panics
     /// Panics if the command is not the oldest in flight.
@@ -264,11 +263,11 @@ impl SessionCalls {
         }
     }
 
-    /// Called when the deadline of a command in flight has passed. Reports `UnderWay` to the caller, and keeps the
-    /// command in flight.
+    /// Called when the deadline of a command in flight has passed. Reports `UnderWay` to the caller with the
+    /// explanation `why`, and keeps the command in flight.
     ///
-    /// A `refusal` means that the protocol has abandoned the command, because the group lacks disk space or memory. The
-    /// call then fails with `NotSent`, and only the sequence number stays in flight.
+    /// If `refusal` is set, the protocol has abandoned the command, because the group lacks disk space or memory. The
+    /// call then fails with `NotSent`. The entry stays in `in_flight` with a dummy answer channel.
     pub(super) fn on_overdue(
         &mut self,
         sequence: SequenceNumber,
@@ -288,9 +287,9 @@ impl SessionCalls {
         }
     }
 
-    /// Cancels a command. A command that is still waiting is never sent. If the command has a sequence number, the
-    /// group is asked to skip that number, and the call's result says whether the command or the skip was applied. Call
-    /// `submit_waiting` afterwards.
+    /// Cancels a command. A command that is still waiting is never sent. For a command in flight, the group is asked to
+    /// skip its sequence number. The call then gets `Refused(Skipped)`, or the output if the command was applied first.
+    /// Call `submit_waiting` afterwards.
     pub(super) fn give_up(
         &mut self,
         key: SessionKey,
@@ -315,8 +314,8 @@ impl SessionCalls {
     /// Stops accepting commands. The session closes after the commands that were already accepted. If a call is still
     /// waiting for the session to open, it fails with `why`. Call `submit_waiting` afterwards.
     pub(super) fn close(&mut self, why: ClientError) {
-        // Publish the end now, because the group frees the session's locks and other resources before its response
-        // arrives here.
+        // Publish the end now, and not when the group responds. The group frees the session's locks before its response
+        // arrives, and the program must not rely on them meanwhile.
         self.publish_end(Refusal::SessionClosed);
         let stage = core::mem::replace(&mut self.stage, Stage::Closing(CloseRequest::Unsent));
         match stage {
@@ -361,8 +360,9 @@ impl SessionCalls {
         }
     }
 
-    /// Fails the calls whose deadline has passed. Waiting commands and a call that waits for the session to open fail
-    /// with `why`. Returns the earliest remaining deadline. Call `submit_waiting` afterwards.
+    /// Fails the calls whose deadline has passed, except for commands in flight. A call that waits for the close fails
+    /// with `TimedOut`, and the others with `why`. Returns the earliest remaining deadline. Call `submit_waiting`
+    /// afterwards.
     pub(super) fn expire(&mut self, now_ns: u64, why: &ClientError) -> u64 {
         if let Stage::Opening { deadline_ns, .. } = self.stage
             && deadline_ns <= now_ns

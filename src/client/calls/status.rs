@@ -1,8 +1,8 @@
 //! Defines the states of a client and of a session, which a program can read and wait on.
 //!
 //! A Raft group expires a session that it has not heard from for the session timeout, and frees the session's locks. A
-//! client that is cut off is not notified of that. It therefore derives the state of a session from the time of the
-//! group's last confirmation.
+//! client that is cut off is not notified of that. So the client sends requests that renew the session, and the group
+//! *confirms* them. The client derives the session's state from the time of the last confirmed request.
 
 use crate::calls::watch_cell::WatchCell;
 use crate::clock::now_ns;
@@ -23,20 +23,16 @@ pub enum ClientState {
     Closed,
 }
 
-/// The state of a session.
-///
-/// ```text
-///   Open <──> Suspended
-///     └──> Ended <──┘
-/// ```
+/// The state of a session. A session can switch between `Open` and `Suspended` any number of times. `Ended` is final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionState {
-    /// The group has confirmed the session within the last nine tenths of the session timeout, so the session cannot
-    /// have expired.
+    /// The session cannot have expired. The group has confirmed a request that was sent less than nine tenths of the
+    /// session timeout ago. The last tenth is a margin for clocks that run at different rates.
     Open,
     /// The group has not confirmed the session for too long, and may expire it at any moment. Do not rely on the
-    /// session's locks, or on receiving its events. The session stays suspended until the client reaches a leader.
+    /// session's locks, or on receiving its events. The session cannot become `Open` again until the client reaches a
+    /// leader.
     Suspended,
     /// The session has ended. The usual reasons are:
     ///
@@ -52,15 +48,17 @@ pub enum SessionState {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionFacts {
     pub(crate) id: SessionId,
-    /// The recovery number of the group when the session opened. It changes with each forced recovery.
+    /// The recovery number of the group when the session opened. It is an identifier rather than a count, and changes
+    /// whenever an operator recovers the group by force.
     pub(crate) recoveries: u32,
     pub(crate) timeout_ms: u32,
-    /// The time of the session's last confirmation, from which its timeout counts.
+    /// When the client sent the last request that the group has confirmed. The session timeout counts from this time.
     pub(crate) confirmed_ns: u64,
     /// Why the session has ended, once it has.
     pub(crate) end: Option<Refusal>,
-    /// After this time, the client closes the session as soon as it is confirmed or suspended. A lock guard sets this
-    /// when it has given up its lock. Otherwise the value is `u64::MAX`.
+    /// A time after which the client closes the session, or `u64::MAX`. It is checked whenever the session is confirmed
+    /// or becomes suspended. A lock guard sets it when its lock counts as lost, in case the group has not expired the
+    /// session.
     pub(crate) close_after_ns: u64,
 }
 

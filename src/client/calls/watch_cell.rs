@@ -17,7 +17,8 @@ struct Shared<T> {
     last_waiter_id: u64,
 }
 
-/// The key of one future in `wakers`. Dropping it removes the future's waker, so cancelled futures leak nothing.
+/// The registration of one waiting future: its cell, and its key in `wakers`. Dropping it removes the future's waker,
+/// so cancelled futures leak nothing.
 struct Waiter<'a, T>(&'a WatchCell<T>, u64);
 
 impl<T> Clone for WatchCell<T> {

@@ -14,7 +14,8 @@ use rustix::time::{
 use std::io;
 use std::time::Duration;
 
-/// A timerfd on the client's clock. It is never read, because edge-triggered epoll reports each expiry anyway.
+/// A timerfd on `CLOCK_BOOTTIME`, the clock of `now_ns`. The descriptor is never read, because edge-triggered epoll
+/// reports each expiry anyway.
 pub(super) struct Alarm {
     timer: OwnedFd,
     /// The time for which the timer was last set.
@@ -28,9 +29,10 @@ impl Alarm {
         Ok(Self { timer, due_ns: 0 })
     }
 
-    /// Ensures that the timer fires no later than `until_ns`, which must be after `now_ns`. A timer that is already set
-    /// to fire earlier is left alone. A busy client postpones its deadline in every loop iteration, and one early
-    /// wake-up costs less than a system call per iteration.
+    /// Ensures that the timer fires no later than `until_ns`, which must be after `now_ns`.
+    ///
+    /// A timer that is already set to fire earlier is left alone. A busy client postpones its deadline in every loop
+    /// iteration, and setting the timer each time would cost more than one early wake-up.
     pub(super) fn arm(&mut self, until_ns: u64, now_ns: u64) -> io::Result<()> {
         if self.due_ns <= now_ns || until_ns < self.due_ns {
             let time = Itimerspec {

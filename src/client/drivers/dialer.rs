@@ -1,13 +1,12 @@
-//! Resolves the host names of the connections that the protocol wants to open (its *dials*), without blocking the
-//! driver's event loop.
+//! Resolves host names without blocking the driver's event loop. A *dial* is the protocol's request to open a
+//! connection to `host:port`. This file finds the address for each dial, and the driver then connects to it.
 //!
-//! A name service is often slow when the network has problems, which is exactly when clients reconnect. So a dial uses
-//! the last known addresses of a name if there are any, and waits for a lookup only if there are none:
+//! A name service is often slow when the network has problems, which is exactly when clients reconnect. The addresses
+//! of each name are therefore cached:
 //!
-//! ```text
-//!   dial n1:7400 ──known name──> uses a cached address, while a lookup refreshes the cache for the next dial
-//!                └─new name────> waits for the lookup
-//! ```
+//! * If the name is in the cache, the dial uses a cached address at once. A lookup refreshes the cache for the next
+//!   dial.
+//! * Otherwise the dial waits for a lookup.
 //!
 //! The system's resolver cannot be interrupted, so each lookup runs in its own thread. There is at most one lookup per
 //! name at a time.
@@ -43,11 +42,11 @@ pub(crate) struct Dialer {
     results: Arc<Mutex<LookupResults>>,
     /// The dials that wait for a lookup.
     waiting: Vec<Dial>,
-    /// The results that `next` has not returned yet.
+    /// The dials that have an address or an error, and that `next` has not returned yet.
     ready: Vec<ResolvedDial>,
 }
 
-/// A connection with the address to connect to, or the reason why its name did not resolve.
+/// The id of a connection, with either the address to connect to or the reason why its name did not resolve.
 pub(crate) type ResolvedDial = (ConnectionId, Result<SocketAddr, String>);
 
 impl Dialer {
@@ -62,7 +61,7 @@ impl Dialer {
         }
     }
 
-    /// Starts to resolve the address of a dial. [`Self::next`] returns the result when it is known.
+    /// Starts to resolve the address of a dial, without connecting. [`Self::next`] returns the result when it is known.
     pub(crate) fn dial(&mut self, dial: Dial) {
         if let Some(address) = fixed_address(&dial.address) {
             self.ready.push((dial.connection, Ok(address)));
@@ -91,6 +90,8 @@ impl Dialer {
         self.ready.pop()
     }
 
+    /// Collects the finished lookups, completes the dials that waited for them, and updates the cache. Registers
+    /// `waker` for the next lookup that finishes.
     fn take_results(&mut self, waker: &Waker) {
         let names = {
             let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
@@ -147,8 +148,8 @@ fn publish_result(
     }
 }
 
-/// Picks one of a name's addresses. `connection.life` counts the attempts to connect, so each attempt tries the next
-/// address.
+/// Picks one of a name's addresses, round-robin. `connection.life` counts the attempts to connect, so each attempt
+/// tries the next address.
 fn pick(connection: ConnectionId, addresses: &[SocketAddr]) -> Result<SocketAddr, String> {
     let turn = usize::try_from(connection.life).unwrap_or_default();
     let position = turn.checked_rem(addresses.len());

@@ -52,9 +52,9 @@ struct Socket {
     state: SocketState,
 }
 
-/// The token of the waker. A socket uses the `link` field of its `ConnectionId` as its token, which never equals
-/// `WAKER` or `ALARM`.
+/// The token of the waker. It cannot collide with the token of a socket, which is a `u32` (see `token_of`).
 const WAKER: Token = Token(usize::MAX);
+/// The token of the `Alarm`.
 const ALARM: Token = Token(usize::MAX - 1);
 
 /// Interrupts the driver's wait for events.
@@ -73,8 +73,9 @@ pub struct Driver {
     /// The client's protocol state machine. Submit requests to it and take its completions between calls to `turn`.
     pub protocol: Protocol,
     poll: Poll,
-    /// The buffer for epoll events. `None` before the first turn, and while a turn uses the buffer.
+    /// The buffer for epoll events. The first turn allocates it, and each turn takes it out while using it.
     events: Option<Events>,
+    /// A timer that ends the wait for events more precisely than the timeout of `epoll_wait`, which is in milliseconds.
     #[cfg(target_os = "linux")]
     alarm: Alarm,
     sockets: BTreeMap<ConnectionId, Socket>,
@@ -134,7 +135,8 @@ impl Driver {
     /// and handles them.
     ///
     /// # Errors
-    /// Fails if epoll itself fails. The failure of a connection is not an error here, but is reported to the protocol.
+    /// Fails if epoll or the timer fails. The failure of a connection is not an error here, but is reported to the
+    /// protocol.
     pub fn turn(&mut self, until_ns: u64) -> io::Result<()> {
         self.protocol.on_time(now_ns());
         self.flush();
@@ -150,14 +152,16 @@ impl Driver {
         Ok(())
     }
 
+    /// Waits until there are events, or until `until_ns`. The alarm may still be set for an earlier deadline. If it
+    /// fires too early and there is no other event, the wait continues.
     fn wait(&mut self, events: &mut Events, until_ns: u64) -> io::Result<()> {
         loop {
             let began_ns = now_ns();
             let timeout = match until_ns.saturating_sub(began_ns) {
                 #[cfg(target_os = "linux")]
                 1.. => self.alarm.arm(until_ns, began_ns).map(|()| None)?,
-                // Wait at most a second: kqueue rejects very long timeouts, and may not count the time during which the
-                // host is suspended.
+                // On Linux, this arm is reached only if no time is left. On macOS, wait at most a second: kqueue
+                // rejects very long timeouts, and may not count the time during which the host is suspended.
                 left_ns => Some(Duration::from_nanos(left_ns).min(Duration::from_secs(1))),
             };
             match self.poll.poll(events, timeout) {
@@ -178,7 +182,8 @@ impl Driver {
             while let Some(dial) = self.protocol.next_dial() {
                 self.dialer.dial(dial);
             }
-            // A failed connection attempt may make the protocol request another, hence the outer loop.
+            // The dialer resolves host names. A failed attempt to connect may make the protocol request another
+            // attempt, so each iteration of this `loop` first asks for new requests.
             let Some((connection, address)) = self.dialer.next(&self.waker) else {
                 break;
             };
@@ -205,6 +210,8 @@ impl Driver {
         Ok(())
     }
 
+    /// Handles an event of a socket, and ignores the events of the waker and the alarm. The token holds only the `link`
+    /// of a `ConnectionId`, so the event goes to the newest connection of that link.
     fn on_event(&mut self, event: &Event) {
         let Ok(link) = u32::try_from(event.token().0) else {
             return;
@@ -235,6 +242,8 @@ impl Driver {
         self.receive(connection, event);
     }
 
+    /// Reads from the socket once, if `event` says that it is readable or has ended. If more data or the end of the
+    /// stream may follow, registers the socket again to get another event.
     fn receive(&mut self, connection: ConnectionId, event: &Event) {
         let has_ended = event.is_read_closed() || event.is_error();
         let socket = self.sockets.get_mut(&connection);
@@ -300,12 +309,15 @@ impl Driver {
         }
     }
 
+    /// Closes the socket of a failed connection, and reports the failure to the protocol.
     fn fail(&mut self, connection: ConnectionId, reason: &str) {
         self.sockets.remove(&connection);
         self.protocol.on_closed(connection, now_ns(), reason);
     }
 }
 
+/// Returns the token of a connection's socket. `link` identifies the destination, and stays the same when the client
+/// reconnects. `life` counts the attempts to connect, and is not part of the token.
 const fn token_of(connection: ConnectionId) -> Token {
     Token(connection.link as usize)
 }

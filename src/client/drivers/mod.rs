@@ -1,7 +1,7 @@
 //! The drivers, and the code that they share. `Protocol`, the client's state machine, does no I/O. A *driver* connects
 //! it to sockets and a clock.
 //!
-//! * `epoll` runs many sessions on a thread of the program, which polls for results.
+//! * `epoll` runs many sessions on the calling thread. The program drives the event loop, and polls for results.
 //! * `blocking` has a thread for each client, and its calls block.
 //! * `tokio` has a task for each client, and its calls are futures.
 //!

@@ -1,9 +1,8 @@
 //! Sets the TCP options of client connections, for all drivers.
 //!
-//! A connection may be idle for hours. Firewalls silently forget idle connections, and servers may vanish. While the
-//! protocol waits for a response, it checks by itself that the connection is alive. The kernel's keep-alive probes
-//! cover the rest of the time: they keep an idle connection open, and close a dead connection. The server sets the same
-//! options.
+//! A connection may be idle for hours. Firewalls silently forget idle connections, and servers may vanish. The client
+//! checks a connection itself while it waits for a response. The kernel's keep-alive probes cover the rest of the time:
+//! they keep an idle connection open, and close a dead connection. The server sets the same options.
 
 use margay_wire::vanishing::{KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, UNACKNOWLEDGED_MAX};
 use rustix::fd::AsFd;
@@ -11,7 +10,8 @@ use rustix::net::sockopt;
 use std::io;
 use std::time::Duration;
 
-/// Configures a socket to send small frames at once, and to detect a vanished server whether or not data is in flight.
+/// Configures a socket to send small frames at once, and to detect a vanished server while the connection is idle. On
+/// Linux, the socket also detects a vanished server while data is in flight.
 pub(crate) fn prepare(socket: impl AsFd) -> io::Result<()> {
     let socket = socket.as_fd();
     sockopt::set_tcp_nodelay(socket, true)?;
@@ -21,8 +21,8 @@ pub(crate) fn prepare(socket: impl AsFd) -> io::Result<()> {
     let milliseconds = |time: Duration| u32::try_from(time.as_millis()).expect("some seconds");
     #[cfg(target_os = "linux")]
     sockopt::set_tcp_user_timeout(socket, milliseconds(UNACKNOWLEDGED_MAX))?;
-    // Other systems get a limit on the number of keep-alive probes instead. That covers idle connections, and the
-    // protocol's own checks cover the rest.
+    // Other systems lack `TCP_USER_TIMEOUT`, so limit the number of keep-alive probes instead. The limit applies to
+    // idle connections. The client checks busy connections itself.
     #[cfg(not(target_os = "linux"))]
     sockopt::set_tcp_keepcnt(
         socket,
@@ -31,7 +31,7 @@ pub(crate) fn prepare(socket: impl AsFd) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks the options of a socket, as the kernel reports them.
+/// Asserts that the kernel reports the options that `prepare` sets.
 #[cfg(test)]
 pub(crate) fn assert_prepared(socket: impl AsFd) {
     let socket = socket.as_fd();

@@ -1,5 +1,5 @@
-//! Creates the `Protocol` (the I/O-free state machine) of a new client, with validated addresses and a random client
-//! id.
+//! Creates the `Protocol` (the I/O-free state machine) of a new client. Validates the addresses of the cluster, and
+//! generates a random client id.
 
 use crate::error::{ClientError, not_reached};
 use crate::input::Endpoint;
@@ -45,7 +45,8 @@ pub(crate) fn split_addresses(addresses: &str) -> Vec<String> {
     addresses.map(|address| address.trim().to_owned()).collect()
 }
 
-/// Returns a random client id, and a random seed for the protocol's jitter.
+/// Returns a random client id, and a random seed for the protocol's jitter. The id takes 16 random bytes, and the seed
+/// takes 8.
 fn random_id_and_seed() -> Result<(ClientId, u64), String> {
     let mut bytes = [0; 24];
     fill_random(&mut bytes).map_err(|error| error.to_string())?;

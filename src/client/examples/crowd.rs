@@ -1,10 +1,11 @@
 //! Generates load with many sessions, events and timers, for `tuning/events.py`. The program drives the client protocol
-//! directly, which makes each session cheap.
+//! directly, which makes each session cheap. `GROUP` is the id of a Raft group that runs the state machine `map`, or
+//! `lock` for the load `timers`.
 //!
 //! ```text
-//!   crowd puts GROUP SECONDS       64 sessions put into a `map`, each with 16 commands in flight; prints puts/s
-//!   crowd events GROUP SECONDS     like `puts`, but each put also sends an event to its session
-//!   crowd timers GROUP COUNT       COUNT requests wait for a `lock`, and all time out at the same moment
+//!   crowd puts GROUP SECONDS       64 sessions keep 16 puts in flight each; prints puts/s
+//!   crowd events GROUP SECONDS     like `puts`, but each put also sends an event to its session; prints events/s
+//!   crowd timers GROUP COUNT       COUNT requests wait for a lock, and all time out at the same moment
 //!   crowd sessions GROUP COUNT     opens COUNT sessions, and exits without closing them
 //! ```
 
@@ -22,17 +23,19 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 const SECOND_NS: u64 = 1_000_000_000;
 const RUN_NS_MAX: u64 = 120 * SECOND_NS;
 
+/// A client with many sessions in one group.
 struct Crowd {
     driver: Driver,
     /// The time at which the program gives up.
     end_ns: u64,
     sessions: Vec<SessionKey>,
-    /// The number of commands that were applied. Within `open`, it counts the opened sessions instead.
+    /// The number of commands that were applied. While `open` runs, this counts the opened sessions instead.
     answers: u64,
     events: u64,
 }
 
 impl Crowd {
+    /// Opens `count` sessions in `group`, and waits until all are open. About 1,000 are being opened at a time.
     fn open(group: GroupId, count: u64) -> Result<Self> {
         let endpoints = std::env::var("MARGAY_ENDPOINTS")?
             .split(',')
@@ -90,6 +93,7 @@ impl Crowd {
         }
     }
 
+    /// Submits a command without a deadline, in the session with the index `at`.
     fn submit<M: Machine, C: Command<M>>(&mut self, at: usize, command: &C) -> Result<()> {
         self.driver
             .protocol
@@ -102,8 +106,10 @@ impl Crowd {
 
 /// Runs the load `puts` or `events`, and returns the number of puts or events per second.
 ///
-/// Each session writes an even key `k`, and watches the key `k + beside`. With `beside` 0, each put causes an event.
-/// With `beside` 1, no put causes an event, but the map still has the same number of watches to search.
+/// Each session writes an even key `k`, and watches the key `k + beside`:
+///
+/// * If `beside` is 0, each put causes an event.
+/// * If `beside` is 1, no put causes an event, but the map still has the same number of watches to search.
 fn run_puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
     let mut crowd = Crowd::open(group, 64)?;
     for at in 0..64_usize {
@@ -155,8 +161,11 @@ fn run_puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
     Ok(per_second)
 }
 
-/// Runs the load `timers`. Returns the milliseconds from the common deadline of the lock requests until the client
-/// has received the events of all of them.
+/// Runs the load `timers`. All lock requests have the same deadline. Returns the milliseconds from that deadline until
+/// the client has received the last timeout event.
+///
+/// This sends `count + 1` requests, because the first gets the lock and only the others wait. Each session sends at
+/// most 500 requests, and about 500 are in flight at a time.
 fn run_timers(group: GroupId, count: u64) -> Result<u64> {
     let mut crowd = Crowd::open(group, count / 500 + 1)?;
     let (name, due_ns) = (&now_ns().to_string(), now_ns() + 10 * SECOND_NS);

@@ -21,6 +21,7 @@ const KEY_BYTES: usize = 16;
 /// The multiplier that scatters the keys. It is odd, so different numbers give different products modulo 2^64.
 const STEP: u64 = 0x9E37_79B9_7F4A_7C15;
 
+/// Parses the command line argument at position `at` as a number. `name` is for error messages.
 fn argument(at: usize, name: &str) -> Result<u64, Box<dyn Error>> {
     let text = std::env::args().nth(at);
     let text = text.ok_or_else(|| format!("{name} is missing"))?;
@@ -28,6 +29,7 @@ fn argument(at: usize, name: &str) -> Result<u64, Box<dyn Error>> {
         .map_err(|_| format!("{name}: {text} is no number").into())
 }
 
+/// Returns the key of the put with this number. The first half scatters the keys, and the second half is the number.
 fn key(number: u64) -> [u8; KEY_BYTES] {
     let mut key = [0; KEY_BYTES];
     key[..8].copy_from_slice(&number.wrapping_mul(STEP).to_be_bytes());

@@ -26,7 +26,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let written = map.of(key).call(&Put { key, value }).await??;
     println!("wrote version {}", written.version);
 
-    // The answer owns the bytes, and the value borrows from it.
+    // The answer owns the received bytes. `answer.value()` decodes them into a value that borrows from the answer.
     let answer = map
         .of(key)
         .ask(&Get { key }, QueryLevel::Linearizable)

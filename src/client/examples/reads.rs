@@ -1,5 +1,9 @@
-//! Measures one kind of read in the keyspace `kv`, at its leader or at followers. `tuning/reads.py` uses this program
-//! as its load. The arguments are the kind, `leader` or `follower`, and the number of repetitions.
+//! Measures one kind of read in the keyspace `kv`. `tuning/reads.py` uses this program as its load. There are three
+//! arguments:
+//!
+//! * the kind of read, from the table below
+//! * where to read: `leader` or `follower`
+//! * the number of repetitions
 //!
 //! ```text
 //!   MARGAY_ENDPOINTS=127.0.0.1:7400,.. cargo run --release -p margay-client --example reads -- own follower 1000
@@ -7,9 +11,10 @@
 //!
 //! | kind | each repetition | printed result, in nanoseconds |
 //! | --- | --- | --- |
-//! | `own` | a put, then a `Sequential` read | the median latency of the reads |
+//! | `own` | a put, then a `Sequential` read of that put | the median latency of the reads |
 //! | `event` | a put of a watched key | the median time from the put's answer to its event |
-//! | `bounded`, `linearizable` | a read at that level | the median latency |
+//! | `bounded` | a `BoundedLinearizable` read | the median latency |
+//! | `linearizable` | a `Linearizable` read | the median latency |
 //! | `many` | a `Sequential` read, in one of 16 concurrent sessions | the total time of all reads |
 
 use margay_client::clock::now_ns;
@@ -43,6 +48,7 @@ async fn read(session: &Session<Map>, level: QueryLevel, version: u64) -> Result
     }
 }
 
+/// Repeats a measurement of this `kind` in a new session, `count` times, and returns the median.
 async fn median_ns(kv: &Session<Map>, kind: &str, count: u64) -> Result<u64> {
     let session = kv.open().await?;
     let (version, mut events) = (put(&session).await?, session.events().await?);
@@ -68,6 +74,7 @@ async fn median_ns(kv: &Session<Map>, kind: &str, count: u64) -> Result<u64> {
     Ok(*times_ns.get(times_ns.len() / 2).ok_or("nothing was done")?)
 }
 
+/// Runs the kind `many`: spreads `count` reads over `SESSIONS` concurrent sessions, and returns the total time.
 async fn many_ns(kv: &Session<Map>, count: u64) -> Result<u64> {
     let (version, begun_ns) = (put(kv).await?, now_ns());
     let mut readers = JoinSet::<Result<()>>::new();
@@ -124,8 +131,8 @@ async fn main() -> Result<()> {
         "many" => many_ns(&kv, count).await?,
         kind => median_ns(&kv, kind, count).await?,
     };
-    // A session silently falls back to the leader. Detect that, or the leader's latency would be reported as a
-    // follower's.
+    // A session that should read at a follower may silently fall back to the leader. Detect that by counting the
+    // followers' requests. Otherwise the leader's latency would be reported as a follower's.
     let after = requests_at_followers(&endpoints, kv.group())?;
     if read_at == ReadAt::Follower && kind != "event" && after < before + count {
         return Err("not all reads have gone to followers".into());

@@ -1,10 +1,12 @@
 //! The methods of `Session` that send commands and queries, and that subscribe to events.
 //!
-//! A `Session` usually stands for the *shared* session, which all handles of a client use in one group. That session is
-//! opened on demand, and is replaced when it has ended. An `OwnSession` has the same methods, but is never replaced.
+//! All handles of a client use one *shared* session in each group, and a `Session` is normally a handle to that
+//! session. The shared session is opened on demand, and is replaced when it has ended. An `OwnSession` has the same
+//! methods, but its session is exclusive and is never replaced.
 //!
-//! Both the blocking and the Tokio client compile this file. Each client supplies the methods that reach its driver in
-//! its own `sending.rs`.
+//! Both the blocking and the Tokio client compile this file. For the blocking client, `public_calls!` turns each
+//! `async fn` into a blocking function, and `awaitable` wraps the result of a blocking call in a ready future. Each
+//! client has its own `sending.rs`, with the methods that pass requests to its I/O driver.
 
 use super::own_session::OwnSession;
 use super::sending::Events;
@@ -25,10 +27,10 @@ use margay_wire::client::{QueryLevel, Token};
 public_calls!(
     impl<M: Machine> Session<M> {
         /// Runs a command and returns its output. Any number of calls may run concurrently. If too many commands are in
-        /// flight, a call waits for its turn before its command is sent.
+        /// flight, a call waits for free capacity before its command is sent.
         ///
-        /// On Tokio, dropping the future does not cancel a command that was sent, unless this handle comes from
-        /// `giving_up`.
+        /// On Tokio, dropping the future does not cancel a command that was sent. For a handle that does cancel such
+        /// commands, call `giving_up`.
         ///
         /// # Errors
         /// [`ClientError::conclusion`] says whether the command may have been applied:
@@ -43,8 +45,9 @@ public_calls!(
                 .into_result()
         }
 
-        /// Runs a command like `call`, and returns its outcome. If there is no output, the outcome says whether the
-        /// command was applied, as far as that is known. The caller can then decide whether to run the command again.
+        /// Runs a command like `call`, and returns its outcome, a `Fate`. If there is no output, the outcome says
+        /// whether the command was applied, as far as that is known. The caller can then decide whether to run the
+        /// command again.
         pub async fn fate<C: Command<M>>(&self, command: &C) -> Fate<C::Output> {
             self.run_typed(command, || ExtraAnswer::Nothing).await
         }
@@ -76,14 +79,14 @@ public_calls!(
             })
         }
 
-        /// Runs a command without a session (the consistency level `None`). The command is not ordered with other
-        /// commands, and may be applied more than once. The state machine must allow such commands with
-        /// `Machine::TAKES_LOOSE_COMMANDS`.
+        /// Runs a *loose* command, which is a command without a session (the consistency level `None`). The command is
+        /// not ordered with other commands, and may be applied more than once. The state machine must allow such
+        /// commands with `Machine::TAKES_LOOSE_COMMANDS`.
         ///
         /// # Errors
         /// Returns `OutcomeUnknown` if the command was not answered in time, or if the state machine has stopped.
-        /// Returns `NoOutput` if the output is too large. If the cluster refused the command for good, returns the
-        /// refusal of the last attempt to send it.
+        /// Returns `NoOutput` if the output is too large. Returns `Refused` if the cluster refused the command for a
+        /// reason that a retry cannot fix. That refusal describes only the last attempt to send the command.
         pub async fn call_loose<C: Command<M>>(
             &self,
             command: &C,
@@ -113,9 +116,11 @@ public_calls!(
             ))
         }
 
-        /// Runs a command, then waits for the first event after its answer that `is_wanted` accepts. Both steps
-        /// together take at most the timeout of this handle. Use [`Self::call_and_listen`] instead if you need the
-        /// output to recognize the event, or to undo the command when no event arrives.
+        /// Runs a command, and then waits for an event. Returns the output, and the first event that arrives after the
+        /// output and that `is_wanted` accepts. Both steps together take at most the timeout of this handle.
+        ///
+        /// Use [`Self::call_and_listen`] instead if you need the output before the event: for example, to recognize the
+        /// event, or to undo the command when no event arrives.
         ///
         /// # Errors
         /// Returns `EventError::Call` if the command has failed or its output is unavailable. After any other error,
@@ -131,9 +136,11 @@ public_calls!(
             Ok((output, event))
         }
 
-        /// Returns a reader of the events that the session receives from now on. Call this before the command that
-        /// causes the events. The reader ends when the session ends. Call this again to read the events of the shared
-        /// session that replaces it.
+        /// Returns a reader of the events that the session receives from now on. Get the reader before you run the
+        /// command that causes the events.
+        ///
+        /// The reader ends when the session ends. If the shared session has ended, call `events` again to read the
+        /// events of its replacement.
         ///
         /// # Errors
         /// Returns `Refused` or `TimedOut` if the session cannot be opened.
@@ -177,10 +184,10 @@ public_calls!(
             }
         }
 
-        /// Sends a query without opening a session, and returns its answer.
+        /// Sends a query without a session, and returns its answer. [`Self::ask`] sends it in the session.
         ///
-        /// The answer reflects the tokens that were passed to `Client::at_least`. Those guarantees of `level` that
-        /// depend on a session do not hold. At the levels `Causal` and `Sequential`, the answer may therefore miss this
+        /// The answer reflects the tokens that were passed to `Client::at_least`. However, the levels `Causal` and
+        /// `Sequential` lose the guarantees that depend on a session. At these levels, the answer may miss this
         /// program's own commands, and may be older than the previous answer.
         ///
         /// # Errors
@@ -225,7 +232,8 @@ public_calls!(
 
 public_calls!(
     impl Session<AnyMachine> {
-        /// Runs an encoded command, and returns its outcome like [`Self::fate`].
+        /// Runs a command that is already encoded, and returns its outcome like [`Self::fate`]. `until` selects whether
+        /// the call also waits until the command's events are received.
         pub async fn call_encoded(
             &self,
             operation: OperationId,
@@ -277,7 +285,8 @@ impl<M: Machine> Session<M> {
             let fate = self
                 .send_command(&session, operation, bytes, extra(), until_ns)
                 .await;
-            // Retry only if the session ended before the command was sent. A new session cannot apply it twice then.
+            // Retry only if the session ended before the command was sent. Such a command was not applied, so it is
+            // safe to send it in a new session.
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate;
             }

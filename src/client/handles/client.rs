@@ -1,5 +1,7 @@
-//! Defines `Client`, which connects to a cluster and finds its keyspaces. Both the blocking and the Tokio client
-//! compile this file.
+//! Defines `Client`, which connects to a cluster and finds its keyspaces (named sets of Raft groups).
+//!
+//! Both the blocking and the Tokio client compile this file. For the blocking client, `public_calls!` turns each
+//! `async fn` into a blocking function, and `awaitable` wraps the result of a blocking call in a ready future.
 
 use super::keyspace::Keyspace;
 use super::sending::DriverClient;
@@ -23,8 +25,9 @@ use std::time::Duration;
 /// A client of a Margay cluster. A program needs only one. Clones are handles to the same client, for use in other
 /// tasks or threads.
 ///
-/// The client keeps a session in each Raft group that it uses. These sessions are closed when the last handle is
-/// dropped. [`Self::close`] closes them immediately, and waits for the confirmation.
+/// The client keeps one *shared session* in each Raft group that it uses, and all its handles use that session. The
+/// shared sessions are closed when the last handle is dropped. [`Self::close`] closes them immediately, and waits for
+/// the confirmation.
 ///
 /// # Examples
 ///
@@ -57,7 +60,8 @@ pub struct Client {
 #[derive(Debug, Default)]
 struct Shared {
     sessions: Sessions,
-    /// The identity of each group, cached for creating and checking tokens.
+    /// A cache of each group's *stamp*, for creating and checking tokens. A stamp distinguishes groups that were given
+    /// the same id.
     stamps: StampCache,
 }
 
@@ -129,7 +133,7 @@ public_calls!(
             Self::begin(Some(cluster), None, addresses, options, timeout).await
         }
 
-        /// Returns a token that covers everything that this client has seen, in all groups. Another client can pass the
+        /// Returns a token that records how far this client has seen the log of each group. Another client can pass the
         /// token to `at_least`, and then reads this client's writes.
         ///
         /// # Errors
@@ -139,8 +143,10 @@ public_calls!(
         }
 
         /// Makes all later queries of this client reflect at least the state that `token` covers, at any query level
-        /// and on any replica. The guarantee for a group ends with a forced recovery of that group. Checks the token
-        /// with its groups, unless this client has already seen that state.
+        /// and on any replica. The guarantee for a group ends if an operator recovers that group by force.
+        ///
+        /// This call asks the token's groups whether the token is valid, unless this client has already seen the state
+        /// that it covers.
         ///
         /// # Errors
         /// Returns a [`TokenError`] if the token is not valid for this cluster, or cannot be checked.
@@ -185,6 +191,7 @@ public_calls!(
 );
 
 impl Client {
+    /// Starts the driver and connects. `cluster` is the expected cluster name, if any.
     async fn begin(
         cluster: Option<&str>,
         tls: Option<&Tls>,
@@ -223,13 +230,13 @@ impl Client {
         }
     }
 
-    /// Returns a handle to the same client that reads at the chosen replica, **except in shared sessions that are
-    /// already open**.
+    /// Returns a handle to the same client that reads at the replica that `read_at` selects. **Shared sessions that are
+    /// already open are not affected.**
     ///
-    /// All handles of a client share one session in each group, and that session gets its query answers and its events
-    /// from one replica. The handle that opens the session chooses that replica, even if it opens the session for a
-    /// command. Its choice then applies to [`Session::ask`] and [`Session::events`] of all handles. To choose for the
-    /// whole client, call this right after `connect`, and keep only the returned handle.
+    /// A shared session gets its query answers and its events from one replica. The first handle that uses the session
+    /// opens it and chooses that replica, even if it only sends a command. The choice then applies to [`Session::ask`]
+    /// and [`Session::events`] of all handles. To choose for the whole client, call this right after `connect`, and
+    /// keep only the returned handle.
     ///
     /// [`Session::read`], new sessions from [`Session::open`] and new watches always use the choice of their handle.
     #[must_use]
@@ -253,6 +260,7 @@ impl Client {
         self.with(|strategy| strategy.renewal = Some(renewal))
     }
 
+    /// Returns a handle to the same client whose options for sessions and queries are modified by `change`.
     pub(super) fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
         Self {
             driver: self.driver.with(change),

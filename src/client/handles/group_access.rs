@@ -1,5 +1,8 @@
 //! Implements the trait `GroupAccess`. A watch of the state machine `map` makes its calls to a Raft group through this
-//! trait, so that the same watch code serves the blocking and the Tokio client. Both clients compile this file.
+//! trait, so that the same watch code serves the blocking and the Tokio client.
+//!
+//! Both clients compile this file. In the blocking client, `awaitable` wraps the result of a blocking call in a ready
+//! future.
 
 use super::own_session::OwnSession;
 use super::session::Session;
@@ -40,10 +43,13 @@ impl GroupAccess for Session<Map> {
         awaitable(session.call(&keys)).await
     }
 
+    /// Returns the `History`, which identifies the sequence of changes to which the map's versions belong.
     async fn history(&self, session: &OwnSession<Map>) -> Result<History, ClientError> {
         History::of(self.client.driver(), self.group, session.recoveries()).await
     }
 
+    /// Returns a handle to the same session whose calls time out when the session would be suspended. A session is
+    /// suspended when it has been unconfirmed for so long that the group may expire it.
     fn until_suspended(session: &OwnSession<Map>) -> OwnSession<Map> {
         session.within(until_suspension(session.confirmed_ns(), session.timeout()))
     }

@@ -1,8 +1,9 @@
 //! Defines `Keyspace`, which routes each key to the Raft group that holds it.
 //!
 //! The files of this folder are compiled twice: by the module `sync` for the blocking client, and by `asynchronous` for
-//! the Tokio client. Users therefore see two plain types instead of one generic type, whose methods rustdoc would not
-//! show. Each of the two modules supplies its own submodules `waits` and `sending`.
+//! the Tokio client. The alternative would be types that are generic over the kind of client, but rustdoc would not
+//! show their methods. The code that differs between the clients is in submodules of `sync` and `asynchronous`, such as
+//! `waits` and `sending`.
 //!
 //! Each call is written once, as an `async fn` inside `public_calls!`. For `sync`, that macro turns it into a blocking
 //! function.
@@ -73,8 +74,8 @@ impl<M: Machine> Keyspace<M> {
         }
     }
 
-    /// Returns the session of the group that holds `key`. All handles of this client share that session. All clients
-    /// route a key to the same group.
+    /// Returns the client's shared session in the group that holds `key`. All handles of this client use that session.
+    /// All clients route a key to the same group.
     #[must_use]
     pub fn of(&self, key: impl AsRef<[u8]>) -> Session<M> {
         let group = self.slots.group_of(key.as_ref());
@@ -88,8 +89,8 @@ impl<M: Machine> Keyspace<M> {
         groups.map(|group| Session::new(self.client.clone(), group))
     }
 
-    /// Returns the shared session of the keyspace's only group, or fails if there are several groups. `name` names the
-    /// keyspace in that error.
+    /// Returns the shared session of the keyspace's only group, or fails if there are several groups. The error message
+    /// calls the keyspace `name`.
     pub(super) fn only_session(&self, name: &str) -> Result<Session<M>, ClientError> {
         let mut sessions = self.sessions();
         let first = sessions.next();
@@ -109,7 +110,8 @@ impl<M: Machine> Keyspace<M> {
 
 impl Keyspace<Kv> {
     /// Returns the shared session of the only group of this `kv` keyspace. Fails if the keyspace has several groups,
-    /// because the revisions and leases of `kv` are valid only within one group.
+    /// because the revisions and leases of `kv` are valid only within one group. This handle does not know the
+    /// keyspace's name, so the error has a description in its place.
     pub(super) fn store_session(&self) -> Result<Session<Kv>, ClientError> {
         self.only_session("with the machine kv")
     }

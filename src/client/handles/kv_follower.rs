@@ -1,14 +1,16 @@
-//! The background task or thread of a `KvWatcher`, which fetches the changes to the watched keys of a `kv` store.
+//! Defines `KvWatchTask`, which follows the changes to the watched keys of a `kv` store and sends them to a
+//! `KvWatcher`. It runs in the background, as a Tokio task or as a thread. It is unrelated to Raft's followers.
 //!
-//! It is called a *follower* because it follows the changes. It is unrelated to Raft's followers.
+//! The task works in three steps:
 //!
-//! ```text
-//!   open a session, and listen ──> read the changes after the known revision <──> wait for an event
-//!         ^─────────────────────────────────────── interrupted ──────────────────────────┘
-//! ```
+//! 1. It opens a session, and subscribes to the store's events.
+//! 2. It reads the changes after the last revision that it has sent, and sends them to the watcher.
+//! 3. It waits for an event, and repeats step 2. After an interruption, it starts again at step 1.
 //!
-//! An event says only that the store has reached a new revision. The follower reads all changes from the store's
-//! history, so neither a lost event nor a lost session can make it skip or repeat a change.
+//! An event says only that the store has reached a new revision. The task reads all changes from the store's history,
+//! so neither a lost event nor a lost session can make it skip or repeat a change.
+//!
+//! In the blocking client, `awaitable` wraps the result of a blocking call in a ready future.
 
 use super::own_session::OwnSession;
 use super::session::Session;
@@ -34,13 +36,14 @@ use margay_wire::client::QueryLevel;
 
 /// Fetches the changes for one `KvWatcher`.
 pub(super) struct KvWatchTask {
-    /// A handle to the store's group, through which the follower opens its own sessions.
+    /// A handle to the client's shared session in the store's group. The task sends nothing in that session, but uses
+    /// the handle to open sessions of its own.
     shared: Session<Kv>,
     /// The watched keys. They are stored encoded, because `Keys` only borrows its bytes.
     keys: Vec<u8>,
     sender: UpdateSender,
-    /// The revision up to which all changes were sent to the watcher. `None` until the initial values are sent, if the
-    /// watch starts with `Start::PresentValues`.
+    /// The revision up to which all changes were sent to the watcher. A watch with `Start::PresentValues` has `None`
+    /// here until it has sent the initial values.
     sent_revision: Option<u64>,
 }
 
@@ -53,8 +56,8 @@ struct Listener {
 }
 
 impl KvWatchTask {
-    /// Subscribes to the store's events, validates `start`, and spawns the follower. Returns the receiver of the
-    /// follower's updates.
+    /// Subscribes to the store's events, validates `start`, and spawns the task. Returns the receiver of the task's
+    /// updates.
     pub(super) async fn begin(
         shared: Session<Kv>,
         keys: Keys<'_>,
@@ -104,7 +107,8 @@ impl KvWatchTask {
         self.sender.fail(error);
     }
 
-    /// Follows the store in one session. Returns when that session is suspended or ends, or when an error occurs.
+    /// Follows the store in one session. Returns when an error occurs, or when the session ends or is suspended. A
+    /// session is suspended when it has been unconfirmed for so long that it may expire.
     async fn follow(&mut self, mut listener: Listener) -> Result<Interruption, WatchError> {
         let mut sent_revision = match self.sent_revision {
             Some(sent_revision) => sent_revision,
@@ -129,7 +133,8 @@ impl KvWatchTask {
                     return Err(WatchError::KeyspaceDeleted);
                 }
                 Err(EventError::SessionEnded(why)) => return Ok(Interruption::SessionEnded(why)),
-                // An event may have been missed, so read the history in any case.
+                // The wait timed out, or an event was lost or could not be decoded. Read the history, in case a change
+                // was missed.
                 Err(_) => {}
             }
             sent_revision = self.send_changes(&listener, sent_revision).await?;
@@ -138,6 +143,9 @@ impl KvWatchTask {
 
     /// Reads the current values of the watched keys, and sends them as one update. Returns the revision at which they
     /// were read.
+    ///
+    /// The values arrive in pages. `page.before` is the position in the history just after the state that a page shows.
+    /// Later pages are read at the position of the first page, so that all pages show the same revision.
     async fn send_present_values(&mut self, listener: &Listener) -> Result<u64, WatchError> {
         let (mut values, mut at, mut from) = (Vec::new(), At::Now, Vec::new());
         let revision = loop {
@@ -160,8 +168,10 @@ impl KvWatchTask {
         Ok(revision)
     }
 
-    /// Sends the changes after the revision `sent_revision`, at least up to the revision that the store has now.
-    /// Returns the last revision that is covered.
+    /// Sends the changes after `sent_revision`. Returns the revision up to which all changes are then sent.
+    ///
+    /// Reads pages until it reaches its `goal`, which is the store's revision at the time of the first page. The goal
+    /// is never below `listener.store_revision`.
     async fn send_changes(
         &mut self,
         listener: &Listener,
@@ -205,6 +215,7 @@ impl KvWatchTask {
 }
 
 impl Listener {
+    /// Opens a new session, and subscribes it to the store's events.
     async fn open(shared: &Session<Kv>) -> Result<Self, ClientError> {
         let client = shared.client.on_overflow(Overflow::LoseOldest);
         let session = awaitable(Session::<Kv>::new(client, shared.group).open()).await?;
@@ -216,9 +227,11 @@ impl Listener {
         })
     }
 
-    /// Returns `revision` if a watch may start after it. Fails if it lies in the future, or if later changes were
-    /// compacted. The store keeps compacted history for a short grace period, but that is meant only for running
-    /// watches.
+    /// Returns `revision` if a watch may start after it. Fails if `revision` lies in the future, or if some changes
+    /// after it were compacted.
+    ///
+    /// A read of the changes would not detect the second case reliably. The store keeps compacted history for a short
+    /// grace period, which is meant only for watches that are already running.
     async fn validate_start(&self, revision: u64) -> Result<u64, WatchError> {
         let answer = awaitable(self.session.ask(&Status, QueryLevel::Sequential)).await?;
         let status = answer.value()?;
@@ -231,8 +244,8 @@ impl Listener {
         }
     }
 
-    /// Sends a query. The query times out when the session would become suspended (unconfirmed for so long that it may
-    /// expire), so that the program learns of the interruption in time.
+    /// Sends a query. The query times out when the session would become suspended, so that the program learns of the
+    /// interruption in time.
     async fn ask<Q: Query<Kv> + Copy>(
         &self,
         query: &Q,
@@ -243,8 +256,8 @@ impl Listener {
     {
         let time = until_suspension(self.session.confirmed_ns(), self.session.timeout());
         let session = self.session.within(time);
-        // Ask as the store's owner, in case the store has users with access rights. Older nodes reject `As`, but they
-        // have no users either, so the plain query gives the same answer.
+        // The store may have users with access rights, so wrap the query in `As` to ask as the store's owner. Older
+        // nodes reject `As`. They have no users either, so the plain query gives the same answer.
         match awaitable(session.ask(&As(Caller::Owner, *query), level)).await {
             Err(ClientError::Refused(Refusal::BadOperation)) => {
                 awaitable(session.ask(query, level)).await
@@ -253,7 +266,8 @@ impl Listener {
         }
     }
 
-    /// Converts `pair` into a `Change`. A page has only the beginning of a long value, so this fetches the rest.
+    /// Converts `pair` into a `Change`. A page has only the beginning of a long value, so this fetches the rest. A pair
+    /// with version 0 stands for a deletion, and becomes a change without a value.
     async fn fetch_full_value(&self, pair: &Pair<'_>) -> Result<Change, WatchError> {
         let mut value = pair.value.to_vec();
         while (value.len() as u64) < pair.value_bytes {
@@ -285,6 +299,7 @@ fn decode_keys(bytes: &[u8]) -> Keys<'_> {
     Keys::decode(bytes).expect("the follower has encoded them")
 }
 
+/// Converts the store's refusal of a query into the error that the watch reports.
 fn watch_error(why: Refused) -> WatchError {
     if let Refused::Compacted(oldest) = why {
         WatchError::Compacted(oldest)

@@ -1,5 +1,8 @@
-//! Defines `KvWatcher`, the program's handle to a watch of a `kv` store. The blocking and the Tokio client both compile
-//! this file, and each adds the methods that wait for updates in its `kv_updates.rs`.
+//! Defines `KvWatcher`, the program's handle to a watch of a `kv` store.
+//!
+//! The blocking and the Tokio client both compile this file. For the blocking client, `public_calls!` turns the
+//! `async fn` into a blocking function. The methods that wait for updates differ between the clients, and are in each
+//! client's `kv_updates.rs`.
 
 use super::keyspace::Keyspace;
 use super::kv_follower::KvWatchTask;
@@ -51,8 +54,8 @@ public_calls!(
         ///
         /// # Errors
         /// Returns `Compacted` or `FutureRevision` if the store does not have the revisions that `start` requires.
-        /// Returns `Call` if a request is not answered within the timeout of this handle. Once started, the watch
-        /// survives outages of the cluster.
+        /// Returns `Call` if a request is not answered within the timeout of this handle. Also fails if the keyspace
+        /// has several groups. Once started, the watch survives outages of the cluster.
         pub async fn watch_keys(
             &self,
             keys: Keys<'_>,
@@ -66,7 +69,8 @@ public_calls!(
 
 impl KvWatcher {
     /// Returns the revision that the watcher has reached. The updates returned so far contain all changes up to this
-    /// revision, and no later ones. A later watch of the same keys can resume [after](Start::After) it.
+    /// revision, and no later ones. To resume from here, start a later watch of the same keys with [`Start::After`] and
+    /// this revision.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.updates.revision()
@@ -75,7 +79,8 @@ impl KvWatcher {
     /// Returns whether the watch has caught up and is in contact with its group. Even if this returns `true`, some
     /// changes may still be waiting to be returned by `next`.
     ///
-    /// This method reads the clock, so its result is correct even immediately after the process was paused.
+    /// Contact counts as lost after a certain time without a confirmation from the group. This method reads the clock
+    /// itself, so its result is correct even immediately after the process was paused.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.updates.is_current()

@@ -2,6 +2,9 @@
 //! that keeps the lease from expiring.
 //!
 //! A lease has a time to live (TTL). When the lease ends, the store deletes the keys that are attached to it.
+//!
+//! Both the blocking and the Tokio client compile this file. For the blocking client, `public_calls!` turns each
+//! `async fn` into a blocking function, and `awaitable` wraps the result of a blocking call in a ready future.
 
 use super::keyspace::Keyspace;
 use super::lock_guard::{CLOCK_POLL_INTERVAL, deadline_after};
@@ -92,7 +95,8 @@ public_calls!(
         ///
         /// # Errors
         /// Returns `Refused` if the store refuses the lease, and `Call` if a request is not answered within the timeout
-        /// of this handle. Returns `Lost` if the answer took almost the whole `ttl`.
+        /// of this handle. Returns `Lost` if the answer took almost the whole `ttl`. Also fails if the keyspace has
+        /// several groups.
         pub async fn grant_lease(&self, ttl: Duration) -> Result<LeaseGuard, LeaseError> {
             let shared = self.store_session()?;
             let seconds = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
@@ -149,14 +153,15 @@ impl LeaseGuard {
         self.held.loss().map_or(Ok(()), Err)
     }
 
-    /// Returns the time from which the lease counts as lost, on the clock of [`crate::clock::now_ns`]. The group cannot
-    /// expire the lease before that time, even if a time daemon slews a clock. Each confirmed renewal moves the time
-    /// forward.
+    /// Returns the time at which the lease will count as lost, unless a renewal is confirmed first. The time is on the
+    /// clock of [`crate::clock::now_ns`]. The group cannot expire the lease earlier, even if a time daemon slews a
+    /// clock.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         self.held.validity.value().loss_ns()
     }
 
+    /// Waits until the lease is lost, and returns the reason. Returns `None` after `timeout`.
     pub(super) async fn until_loss(&self, timeout: Duration) -> Option<LeaseLoss> {
         let (until_ns, validity) = (deadline_after(timeout), &self.held.validity);
         while self.held.loss().is_none() && now_ns() < until_ns {
@@ -178,17 +183,20 @@ impl Drop for LeaseGuard {
 }
 
 impl HeldLease {
+    /// Returns why the lease counts as lost at this moment, or `None` if it is still held.
     fn loss(&self) -> Option<LeaseLoss> {
-        // Read the clock before the shared state. If this call reports a loss, a renewal that is recorded afterwards
-        // reads an even later time, so `on_answer` ignores it and the loss stays final.
+        // Read the clock before the shared state, so that a reported loss is final. A renewal that is recorded after
+        // this call reads a later time. If this call saw the lease as lost, `on_answer` then does too, and ignores the
+        // renewal.
         let now_ns = now_ns();
         self.validity.value().loss(now_ns)
     }
 
     /// Runs the renewer. Renews the lease until it is lost, the guard is dropped or released, or the client is closed.
     ///
-    /// Revokes the lease when the guard is dropped. A lease that counts as lost is not revoked earlier than that,
-    /// because its holder needs time to stop working.
+    /// Then waits until the guard is gone, and revokes the lease unless the store has answered the revocation in
+    /// `release`. Even a lease that counts as lost is not revoked before that, because its holder needs time to stop
+    /// working.
     async fn run(self, mut session: OwnSession<Kv>) {
         let other = |action| (action != RenewerAction::Renew).then_some(action);
         let mut due_ns = self.validity.value().renewal_ns();
@@ -218,6 +226,9 @@ impl HeldLease {
 
     /// Sends one renewal, and returns whether the store still has the lease. Waits for the answer until the lease would
     /// count as lost, so that renewals do not pile up during an outage.
+    ///
+    /// If the store's access rights deny the renewal, repeats it as the store's owner. The store answers with the
+    /// lease's TTL, which is 0 if the lease has ended.
     async fn renew(&self, session: &mut OwnSession<Kv>) -> Result<bool, ClientError> {
         let until_ns = self.validity.value().loss_ns();
         if matches!(session.state(), SessionState::Ended(_)) {
@@ -238,8 +249,8 @@ impl HeldLease {
     }
 }
 
-/// Runs a command. A store that has users with access rights may deny the command, which is then repeated as the
-/// store's owner by wrapping it in `As`. The plain command is tried first, because older stores do not know `As`.
+/// Runs a command. If the store's access rights deny the command, repeats it as the store's owner by wrapping it in
+/// `As`. The plain command is tried first, because older stores do not know `As`.
 async fn call<C, T>(session: &Session<Kv>, command: C) -> Result<Result<T, Refused>, ClientError>
 where
     C: Command<Kv, Output = Result<T, Refused>>,

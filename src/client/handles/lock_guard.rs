@@ -6,6 +6,9 @@
 //! was lost.
 //!
 //! A *fence* is a fencing token: a number that the group assigns to each request.
+//!
+//! Both the blocking and the Tokio client compile this file. For the blocking client, `public_calls!` turns each
+//! `async fn` into a blocking function, and `awaitable` wraps the result of a blocking call in a ready future.
 
 use super::keyspace::Keyspace;
 use super::own_session::OwnSession;
@@ -48,8 +51,12 @@ pub struct LockRequest {
 /// the lock protects.
 ///
 /// The client renews the lock's session ten times per session timeout. If the renewals are not confirmed, the guard
-/// reports the lock as lost before the group can grant it to another client. The lock ends without that advance warning
-/// only if its keyspace is deleted, its client is closed, or a forced recovery of its group discards the grant.
+/// reports the lock as lost before the group can grant it to another client. The lock can end without that advance
+/// warning only in these cases:
+///
+/// * Its keyspace is deleted.
+/// * Its client is closed.
+/// * An operator recovers its group by force, and the recovery discards the grant.
 ///
 /// # Examples
 ///
@@ -101,8 +108,10 @@ public_calls!(
             awaitable(request.granted()).await
         }
 
-        /// Acquires a lock like [`Self::lock`], but waits for at most `wait`, measured by the local clock. The
-        /// cluster's first answer may take up to the timeout of this handle, even if that is longer than `wait`.
+        /// Acquires a lock like [`Self::lock`], but waits for at most `wait`, measured by the local clock.
+        ///
+        /// The call may take longer than `wait` if the cluster is slow to say whether the request is granted or queued.
+        /// That answer may take up to the timeout of this handle.
         ///
         /// # Errors
         /// Returns `Taken` if the lock is not granted within `wait`. See also [`Self::lock`].
@@ -123,8 +132,8 @@ public_calls!(
             awaitable(self.lock_within(name, Duration::ZERO)).await
         }
 
-        /// Joins the wait queue of a lock, but does not wait for the grant. This is the first half of [`Self::lock`]
-        /// or, if `wait` is given, of [`Self::lock_within`]. `LockRequest::granted` is the second half.
+        /// Joins the wait queue of a lock, but does not wait for the grant. Call `LockRequest::granted` to wait for it.
+        /// The two calls together are the same as [`Self::lock`], or as [`Self::lock_within`] if `wait` is given.
         ///
         /// # Errors
         /// Returns `Call` if the request is not answered within the timeout of this handle, and `Refused` if the state
@@ -153,7 +162,8 @@ impl LockRequest {
         let client = client.renewing(Renewal::Eager);
         let client = client.on_overflow(Overflow::LoseOldest);
         let session = awaitable(Session::new(client, shared.group).open()).await?;
-        // The group enforces the deadline too, so that a paused process is not granted a lock that it no longer wants.
+        // Send the remaining wait to the group, which enforces it too. Otherwise a paused process could be granted a
+        // lock that it no longer wants.
         let wait = wait.map(|_| left(until_ns));
         let timed_session = session.within(left(answer_deadline_ns));
         let (acquired, events) =
@@ -193,7 +203,8 @@ public_calls!(
                     Ok(outcome) if outcome.is_granted => break,
                     Ok(_) | Err(EventError::TimedOut) => return Err(LockError::Taken),
                     Err(EventError::SessionEnded(why)) => return Err(session_ended_error(why)),
-                    // Keep waiting. The session gets only one event, and an overflow never drops the newest event.
+                    // Keep waiting. Even `Lost` cannot mean that the outcome was dropped: it is the session's only
+                    // event, and a full event buffer drops only older events.
                     Err(EventError::Suspended | EventError::Resumed | EventError::Lost(_)) => {}
                     Err(error @ (EventError::Undecodable(_) | EventError::Call(_))) => {
                         return Err(ClientError::BadAnswer(error.to_string()).into());
@@ -259,24 +270,28 @@ impl LockGuard {
         loss_of(self.state()).map_or(Ok(()), Err)
     }
 
-    /// Returns the time from which the lock counts as lost, on the clock of [`crate::clock::now_ns`]. The group cannot
-    /// expire the lock before that time, even if a time daemon slews a clock. Each confirmed renewal moves the time
-    /// forward.
+    /// Returns the time at which the lock will count as lost, unless a renewal is confirmed first. The time is on the
+    /// clock of [`crate::clock::now_ns`]. The group cannot expire the lock earlier, even if a time daemon slews a
+    /// clock.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         reliable_until_ns(self.session.confirmed_ns(), self.session.timeout())
     }
 
-    /// Waits until the lock is `Doubtful` or `Lost`, and returns that state. Returns `None` after `timeout`.
+    /// Waits until the lock is `Doubtful` (still held, but its renewals are overdue) or `Lost`, and returns that state.
+    /// Returns `None` after `timeout`.
     pub(super) async fn until_doubt(&self, timeout: Duration) -> Option<LockState> {
         let doubt = |state| (state != LockState::Held).then_some(state);
         self.until(timeout, doubt).await
     }
 
+    /// Waits until the lock is lost, and returns the reason. Returns `None` after `timeout`.
     pub(super) async fn until_loss(&self, timeout: Duration) -> Option<LockLoss> {
         self.until(timeout, loss_of).await
     }
 
+    /// Waits until `find` returns `Some` for the state of the lock, and returns that value. Returns `None` after
+    /// `timeout`.
     async fn until<T>(&self, timeout: Duration, find: fn(LockState) -> Option<T>) -> Option<T> {
         let until_ns = deadline_after(timeout);
         loop {
@@ -290,7 +305,7 @@ impl LockGuard {
     }
 
     /// Returns the state of the lock, and the time at which that state changes unless a renewal is confirmed. The first
-    /// loss is recorded, and schedules the close of the session.
+    /// time that this finds the lock lost, it records the loss and schedules the close of the session.
     fn evaluate(&self) -> (LockState, u64) {
         let (state, lasts_ns) = evaluate_lock(self.session.own.status.value(), now_ns());
         match loss_of(state).or(self.loss.get().copied()) {
@@ -305,8 +320,10 @@ impl LockGuard {
     /// Arranges for the session of a lost lock to be closed, and returns `loss`.
     ///
     /// A group expires no sessions while it has no leader, so the session may still exist after the lock counts as
-    /// lost. Without the close, other clients could not get the lock until this guard is dropped. The close waits for
-    /// the full session timeout, which gives the holder as much time to stop as an expiry would.
+    /// lost. Without the close, other clients could not get the lock until this guard is dropped.
+    ///
+    /// The close is delayed until a full session timeout has passed since the last confirmed request. The holder thus
+    /// has as much time to stop as if the session expired.
     fn schedule_close(&self, loss: LockLoss) -> LockLoss {
         let timeout_end_ns = self.session.confirmed_ns() + nanoseconds(self.session.timeout());
         let status = &self.session.own.status;

@@ -1,7 +1,7 @@
 //! Defines `OwnSession`, a session that a program opens for its exclusive use.
 //!
-//! The blocking and the Tokio client both compile this file. Each adds the methods whose signatures differ between the
-//! clients in its `own.rs`.
+//! The blocking and the Tokio client both compile this file. The methods whose signatures differ between the clients
+//! are in each client's `own.rs`.
 
 use super::session::Session;
 use super::sessions::OwnSessionGuard;
@@ -13,13 +13,13 @@ use margay_types::SessionId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A session for the exclusive use of its owner, opened by [`Session::open`]. It has all methods of [`Session`], but
-/// differs from the client's shared session in three ways:
+/// A session for the exclusive use of its owner, opened by [`Session::open`]. It has all methods of [`Session`]. A
+/// plain `Session` is shared by all handles of a client, and an `OwnSession` differs from it in three ways:
 ///
 /// * Only its clones share it. It is closed when the last clone is dropped.
-/// * It is never reopened. After it has ended, each call in it fails with `Refused` and the reason.
+/// * It is never reopened. After it has ended, each call that needs the session fails with `Refused` and the reason.
 /// * It has a [`SessionState`], and readers of its events are notified when that changes. The state becomes `Suspended`
-///   before the group can expire the session.
+///   as a warning before the group can expire the session.
 ///
 /// # Examples
 ///
@@ -81,6 +81,7 @@ impl<M> Deref for OwnSession<M> {
 }
 
 impl<M: Machine> OwnSession<M> {
+    /// Creates the handle of a newly opened session. The handle inherits the settings of `opener`, such as its timeout.
     pub(super) fn new(opener: &Session<M>, own: OwnSessionGuard) -> Self {
         let (mut session, own) = (opener.clone(), Arc::new(own));
         session.own = Some(Arc::clone(&own));
@@ -101,23 +102,24 @@ impl<M: Machine> OwnSession<M> {
         self.own.status.value().recoveries
     }
 
-    /// Returns the current state of the session. This reads the clock, so the result is correct even immediately after
-    /// the process was paused.
+    /// Returns the current state of the session. The state depends on the time since the group's last confirmation.
+    /// This method reads the clock itself, so the result is correct even immediately after the process was paused.
     #[must_use]
     pub fn state(&self) -> SessionState {
         self.own.status.value().state()
     }
 
-    /// Returns when the client sent the last request that the group has confirmed, on the clock of
-    /// [`crate::clock::now_ns`]. The group cannot expire the session until [`Self::timeout`] has passed since then. The
-    /// group measures that time with its own clock, so use [`crate::clock::reliable_until_ns`] to allow for the
-    /// difference between the clocks.
+    /// Returns the time at which the client sent its last confirmed request, on the clock of [`crate::clock::now_ns`].
+    ///
+    /// The group cannot expire the session until [`Self::timeout`] has passed since then. The group measures the
+    /// timeout with its own clock, so use [`crate::clock::reliable_until_ns`] to allow for clock drift.
     #[must_use]
     pub fn confirmed_ns(&self) -> u64 {
         self.own.status.value().confirmed_ns
     }
 
-    /// Returns the session timeout, which is how long the group keeps the session without hearing from the client.
+    /// Returns the session timeout, which is how long the group keeps the session without hearing from the client. This
+    /// is not the timeout of calls, which `within` sets.
     #[must_use]
     pub fn timeout(&self) -> Duration {
         Duration::from_millis(self.own.status.value().timeout_ms.into())

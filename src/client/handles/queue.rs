@@ -1,5 +1,8 @@
 //! Defines `Queue`, with the calls that push items to a work queue, acknowledge or return leased items, and administer
 //! the queue. `taker.rs` has the calls that take items.
+//!
+//! Both the blocking and the Tokio client compile this file. For the blocking client, `public_calls!` turns each
+//! `async fn` into a blocking function, and `awaitable` wraps the result of a blocking call in a ready future.
 
 use super::keyspace::Keyspace;
 use super::session::Session;
@@ -18,9 +21,10 @@ use std::time::Duration;
 
 /// A handle to a work queue of the state machine `queue`.
 ///
-/// A [taker](Self::taker) gets items under a *lease*, which hides them from other takers for a given time. An item
-/// returns to the queue unless it is acknowledged before its lease ends. After too many failed tries, an item is
-/// *dead*, and ordinary takers no longer get it.
+/// A consumer, called a [taker](Self::taker), gets items under a *lease*, which hides them from other takers for a
+/// given time. A *receipt* identifies an item and its lease. An item returns to the queue unless it is acknowledged
+/// before its lease ends. Taking an item counts as a *try*. After too many failed tries, an item is *dead*, and
+/// ordinary takers no longer get it.
 ///
 /// Clones are handles to the same queue. Any of them can acknowledge the items of any taker.
 ///
@@ -87,6 +91,8 @@ public_calls!(
                 let mut from = String::new();
                 loop {
                     let page = fetch_page(&group, List::new(&from, u32::MAX)).await?;
+                    // More queues may follow a full page. Appending NUL to the last name gives the
+                    // smallest name after it.
                     let last_of_full = page.get(BATCH_ITEMS_MAX - 1);
                     let next = last_of_full.map(|last| format!("{}\0", last.name));
                     all.extend(page);
@@ -121,14 +127,15 @@ impl Queue {
         }
     }
 
+    /// Pushes `items` in one command, and returns the id of the first.
     async fn send(&self, items: Vec<&[u8]>, delay: Duration) -> Result<u64, QueueError> {
         let mut push = Push::new(&self.name, items);
         push.delay = delay;
         Ok(awaitable(self.shared.call(&push)).await??)
     }
 
-    /// Runs a command that ends the leases of the items in `receipts`. A receipt identifies an item and its lease.
-    /// Returns `LeaseEnded` if some of these leases had already ended.
+    /// Runs a command that ends the leases of the items in `receipts`. Returns `LeaseEnded` if some of these leases had
+    /// already ended.
     async fn end_leases<C>(&self, command: &C, receipts: &[Receipt]) -> Result<(), QueueError>
     where
         C: Command<Queues, Output = Result<Vec<bool>, Refused>>,
@@ -154,6 +161,7 @@ impl Queue {
         self.end_leases(&back, &back.receipts).await
     }
 
+    /// Removes the dead items if `dead` is set, and otherwise the waiting and delayed items.
     async fn purge_items(&self, dead: bool) -> Result<Option<u64>, ClientError> {
         let mut purge = Purge::waiting(&self.name);
         purge.dead = dead;
@@ -198,8 +206,8 @@ public_calls!(
             self.end_leases(&command, &command.receipts).await
         }
 
-        /// Returns leased items to the queue after a failed try. They can be taken again after `delay`, unless they
-        /// have used up their tries and are dead.
+        /// Returns leased items to the queue, and counts a failed try for each. They can be taken again after `delay`,
+        /// unless they have used up their tries and are dead. `put_back` counts no try.
         ///
         /// # Errors
         /// See [`Self::acknowledge`].
@@ -224,8 +232,8 @@ public_calls!(
             self.send_back(receipts.into_iter().collect(), None).await
         }
 
-        /// Changes a lease so that it ends when the duration `lease` has passed, counted from now. `fence` identifies
-        /// the lease, and comes from `Taken::fence`. Returns `false` if the lease has already ended.
+        /// Makes a lease end after the duration `lease`, counted from now. `fence` is the number that identifies the
+        /// lease, and comes from `Taken::fence`. Returns `false` if the lease has already ended.
         ///
         /// # Errors
         /// Fails if the command is refused or not answered in time.
@@ -234,12 +242,12 @@ public_calls!(
         }
 
         /// Returns the unique key of each item in `taken`, in the same order. An item's id may be reused, for example
-        /// after a restore, but its key is not. A worker can therefore use keys to remember which items it has
-        /// processed.
+        /// after a restore from a backup, but its key is not. A worker can therefore use keys to remember which items
+        /// it has processed.
         ///
         /// # Errors
-        /// Returns `LeaseEnded` with the items whose leases have ended. Returns `Call` if the request fails. While the
-        /// group runs version 1 of the state machine, the request fails with `BadOperation`.
+        /// Returns `LeaseEnded` with the items whose leases have ended. Returns `Call` if the request fails. Version 1
+        /// of the state machine has no keys, so a group that still runs it causes `Call` with `BadOperation`.
         pub async fn keys(&self, taken: &Taken) -> Result<Vec<ItemKey>, QueueError> {
             let query = Identify::new(taken.receipts());
             let answer = awaitable(self.shared.read(&query, QueryLevel::Linearizable)).await?;
@@ -249,8 +257,11 @@ public_calls!(
             Option::from_iter(keys).ok_or(QueueError::LeaseEnded(ended))
         }
 
-        /// Returns whether this item may have crashed its previous taker. A program with several takers should process
-        /// such an item alone, so that another crash does not affect other items.
+        /// Returns whether this item may have crashed its previous taker. That is the case if the item returned to the
+        /// queue because that taker's lease or session ended. Version 1 of the state machine does not track this.
+        ///
+        /// A program with several takers should process no other items at the same time as such an item. Another crash
+        /// then does not affect other items.
         ///
         /// # Errors
         /// Fails if the queue's group does not answer.
@@ -295,8 +306,9 @@ public_calls!(
         /// Fails if a command is refused or not answered in time. Each command moves up to 1,024 items, so some items
         /// may have been moved even after an error.
         pub async fn retry(&self) -> Result<Option<u64>, ClientError> {
-            // Move at most as many items as were dead at the start. Items may die again as fast as they are moved, and
-            // the loop would then never end.
+            // Move at most as many items as were dead at the start: each batch reports how many dead items remain, and
+            // `left` never grows. Without this bound, the loop would never end if items died again as fast as they are
+            // moved.
             let (mut moved, mut left) = (None, u64::MAX);
             while left > 0
                 && let Some(batch) =

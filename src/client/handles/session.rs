@@ -49,10 +49,11 @@ use std::time::Duration;
 pub struct Session<M> {
     pub(super) client: Client,
     pub(super) group: GroupId,
-    /// Set if this handle belongs to an `OwnSession`. Calls then use that session instead of the shared one.
+    /// Set if this handle is part of an `OwnSession`, a session that `open` has opened for exclusive use. Calls
+    /// then use that session instead of the shared one.
     pub(super) own: Option<Arc<OwnSessionGuard>>,
-    /// Whether a command is cancelled when its call times out or is dropped. Only the Tokio client can set this, with
-    /// `giving_up`.
+    /// Whether a command is cancelled when its call times out or is dropped. The method `giving_up` sets this, and
+    /// exists only in the Tokio client.
     pub(super) gives_up: bool,
     machine: PhantomData<fn() -> M>,
 }
@@ -107,12 +108,13 @@ impl<M: Machine> Session<M> {
     }
 
     /// Returns a handle to the same session whose queries wait until the group has applied an entry after `index`. Use
-    /// it for long polling, with the index of the previous answer. Such a loop sees changes as quickly as events would
-    /// report them.
+    /// it for long polling: query in a loop, each time with the index of the previous answer. Such a loop sees changes
+    /// as quickly as events would report them.
     ///
-    /// If no entry is applied, the query is answered anyway after 0.1 to 0.2 seconds. The query does not wait at all if
-    /// the node runs an older version, or if the handle has a bound on staleness. So pause the loop if an answer
-    /// arrives quickly and its index has not advanced.
+    /// If no entry is applied, the query is answered anyway after 0.1 to 0.2 seconds.
+    ///
+    /// The query does not wait at all if the node runs an older version, or if the handle has a bound on staleness. To
+    /// avoid a busy loop in these cases, sleep whenever an answer arrives quickly and its index has not advanced.
     #[must_use]
     pub fn after(&self, index: Index) -> Self {
         self.with_client(self.client.with(|strategy| strategy.after = Some(index)))
@@ -128,8 +130,8 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// Returns the error for a call in an `OwnSession` that has ended, with the reason for its end. Returns `None` for
-    /// the shared session, which can be reopened.
+    /// Returns the error for a call that has found its session ended. For an `OwnSession`, that is `Refused` with the
+    /// reason for the end. For the shared session, returns `None`, because the call can open a new session.
     pub(super) fn own_session_error(&self) -> Option<ClientError> {
         let facts = self.own.as_ref()?.status.value();
         Some(ClientError::Refused(

@@ -3,8 +3,11 @@
 //! A taker gets items under a *lease*, which hides them from other takers until they are acknowledged or the lease
 //! ends. Taking an item counts as a *try*, and an item that has used up its tries is *dead*.
 //!
-//! On Tokio, the future of `take` may be dropped after the group has leased items to it. The taker therefore stores the
-//! request in flight, and the next call finishes it.
+//! On Tokio, the future of `take` may be dropped after the group has already leased the items. The taker therefore
+//! stores the request in flight, and the next call finishes it.
+//!
+//! Both the blocking and the Tokio client compile this file. For the blocking client, `public_calls!` turns each
+//! `async fn` into a blocking function, and `awaitable` wraps the result of a blocking call in a ready future.
 
 use super::own_session::OwnSession;
 use super::queue::Queue;
@@ -32,13 +35,14 @@ pub struct Taker {
     takes_dead: bool,
     /// The taker's session. The first request opens it, and a later request reopens it if it has ended.
     session: Option<OwnSession<Queues>>,
-    /// When the last finished request of `take` was made. The requests of `ready` do not count.
+    /// The time at which the last finished request of `take` was started. The requests of `ready` do not count.
     asked_ns: u64,
     /// The request in flight. It is stored here so that it survives when the caller drops its future. The mutex is
     /// never locked, and only makes `Taker` implement `Sync`.
     attempt: Mutex<Option<Attempt>>,
 }
 
+/// A `Take` request in flight.
 type Attempt = Pin<Box<dyn Future<Output = AttemptResult> + Send>>;
 
 /// The result of one `Take` request.
@@ -61,17 +65,20 @@ impl fmt::Debug for Taker {
 
 public_calls!(
     impl Taker {
-        /// Takes between one and `count` items, with their full contents, under one lease of the duration `lease`. If
-        /// no item is ready, waits for at most `wait`, and then returns `None`. The wait is ended by an event from the
-        /// group, not by polling. With `Duration::MAX`, it has no time limit.
+        /// Takes between one and `count` items, with their full contents. All are under one lease, which lasts for
+        /// `lease`.
         ///
-        /// On Tokio, the future may be dropped at any point, for example by `select!`. The next call then returns the
-        /// items that the dropped call had requested, with the `count` and `lease` of the dropped call. If that lease
-        /// may have run out meanwhile, the next call makes a new request instead.
+        /// If no item is ready, waits for at most `wait`, and then returns `None`. With `Duration::MAX`, the wait has
+        /// no time limit. The taker does not poll: the group sends an event when an item may be ready.
+        ///
+        /// On Tokio, the future may be dropped at any point, for example by `select!`. The next call then ignores its
+        /// own `count` and `lease`, and returns the items that the dropped call had requested. It makes a new request
+        /// only if there are no such items, or if their lease may have run out meanwhile.
         ///
         /// # Errors
-        /// Returns `Refused` if the queue rejects the request, and `Call` if the request fails. Returns `LeaseEnded` if
-        /// the lease ended before large items were fetched. The taker can be used again after an error.
+        /// Returns `Refused` if the queue rejects the request, and `Call` if the request fails. The contents of large
+        /// items are fetched separately, and the error is `LeaseEnded` if the lease ends before that. The taker can be
+        /// used again after an error.
         ///
         /// If the outcome of the request is unknown, items may have been leased. They return to the queue when their
         /// lease ends, or when this taker is closed or dropped.
@@ -98,9 +105,11 @@ public_calls!(
             }
         }
 
-        /// Waits for at most `wait` until an item may be ready, and returns `false` if the time ran out. This takes no
-        /// item, so a worker that stops during the wait does not use up one of an item's tries. On Tokio, the future
-        /// may be dropped at any point.
+        /// Waits for at most `wait` until an item may be ready, and returns `false` if the time ran out. Returns `true`
+        /// at once if a dropped future of `take` has left a request unfinished.
+        ///
+        /// This sends a `Take` for zero items, so a worker that stops during the wait does not use up one of an item's
+        /// tries. On Tokio, the future may be dropped at any point.
         ///
         /// # Errors
         /// Returns `Refused` if the queue rejects the request, and `Call` if the request fails.
@@ -159,19 +168,19 @@ impl Taker {
         }
     }
 
-    /// Returns when the last take was requested, on the clock of [`crate::clock::now_ns`]. The lease of that take
-    /// cannot have started earlier. The group measures the lease with its own clock, so use
-    /// [`crate::clock::reliable_until_ns`] to compute when the lease may end.
+    /// Returns the time at which `take` started its last finished request, on the clock of
+    /// [`crate::clock::now_ns`]. The lease of the taken items cannot have started earlier. The group measures the lease
+    /// with its own clock, so use [`crate::clock::reliable_until_ns`] to compute when the lease may end.
     #[must_use]
     pub const fn asked_ns(&self) -> u64 {
         self.asked_ns
     }
 
     /// Returns a time before which the group cannot expire the taker's session, even if a time daemon slews a clock.
-    /// The time is on the clock of [`crate::clock::now_ns`], and each confirmed renewal moves it forward. Returns 0 if
-    /// the taker has no session.
+    /// The time is on the clock of [`crate::clock::now_ns`], and moves forward whenever the group confirms a renewal of
+    /// the session. Returns 0 if the taker has no session.
     ///
-    /// When the session ends, the leases of the taker's items end too, however long they are.
+    /// When the session ends, the leases of the taker's items end too, even if they have time left.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         let session = self.session.as_ref();
@@ -188,6 +197,7 @@ impl Taker {
         *self.attempt() = Some(Box::pin(self.request(count, lease, waits)));
     }
 
+    /// Waits for the stored request to finish, and records its session and its start time.
     async fn await_attempt(&mut self) -> AttemptResult {
         let result = self.attempt().as_mut().expect("it has begun").await;
         *self.attempt() = None;
@@ -210,7 +220,8 @@ impl Taker {
         let is_leased = now_ns() < reliable_until_ns(asked_ns, lease);
         match answer {
             Ok((taken, _)) => Ok(Some(taken).filter(|it| is_leased && !it.items.is_empty())),
-            // The request timed out because it was not polled, which is not an error of the current call.
+            // The request's deadline may have passed while no future polled it. That is not an error of the current
+            // call.
             Err(QueueError::Call(ClientError::TimedOut)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -240,8 +251,8 @@ impl Taker {
     }
 }
 
-/// Sends `take`, and returns the taken items and a reader of the later events. Opens a session first if there is none
-/// or it has ended.
+/// Sends `take`, and returns the taken items and a reader of the later events. First opens a new session if `session`
+/// is `None` or has ended.
 async fn ask(
     queue: &Queue,
     session: &mut Option<OwnSession<Queues>>,
@@ -260,8 +271,8 @@ async fn ask(
     Ok((fetch_large_items(session, taken?).await?, events))
 }
 
-/// Waits for an event which suggests that an item is ready. Returns `true` if another take is worth trying, and `false`
-/// if the deadline has passed.
+/// Waits for a `Ready` event. Returns `true` if another take is worth trying, which is also the case if events were
+/// lost or the session has ended. Returns `false` if the deadline has passed.
 async fn await_ready(mut events: Events<Ready>, until: Deadline) -> bool {
     loop {
         match awaitable(events.next_within(until.left().unwrap_or_default())).await {

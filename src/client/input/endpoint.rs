@@ -27,7 +27,7 @@ impl FromStr for Endpoint {
         if text.contains(|character: char| character.is_whitespace() || ",;".contains(character)) {
             return Err("separate nodes with commas: n1:7400,n2:7400".to_owned());
         }
-        // The resolver would interpret a plain number as an IP address.
+        // The system's resolver would interpret a plain number, such as `7400`, as an IP address.
         if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err("a number is no address: write HOST:PORT, such as n1:7400".to_owned());
         }
@@ -58,11 +58,13 @@ impl FromStr for Endpoint {
     }
 }
 
-/// Parses an IPv6 address without brackets that is followed by a port. Returns `None` if the whole text is also a valid
-/// IPv6 address, because the last part is then ambiguous.
+/// Parses `ADDRESS:PORT`, where `ADDRESS` is an IPv6 address without brackets.
 ///
-/// The exception is a text that, read as a whole, is an address beginning with twelve zero bytes. Nodes do not have
-/// such addresses, apart from `::1`. So `::1:7400` is read as port 7400 of `::1`.
+/// Returns `None` if the text is malformed or ambiguous. For example, `2001:db8::a:1234` is ambiguous: `1234` could be
+/// the port, or the end of the address.
+///
+/// `::1:7400` is accepted as port 7400 of `::1`. The other reading would be an address that begins with twelve zero
+/// bytes. Nodes have no such address apart from `::1`, so such a reading is ignored.
 fn bare_ipv6(text: &str) -> Option<Endpoint> {
     let is_address = |whole: Ipv6Addr| whole.segments()[..6] != [0; 6];
     if text.parse().is_ok_and(is_address) {

@@ -1,9 +1,9 @@
 //! Parses sizes as users write them: `4096`, `256B`, `64 MiB`, `1.5GiB`, `1_000_000`.
 //!
-//! `k`, `M` and `kB` mean powers of 1,000 to some people and powers of 1,024 to others, so they are rejected.
+//! Units such as `k`, `M` and `kB` are rejected, because they can mean powers of either 1,000 or 1,024.
 //!
-//! The server also compiles this file, to parse the settings of a node. The file must therefore not use any other part
-//! of the client crate.
+//! The server includes this file with `#[path]`, to parse the settings of a node. The file must therefore not use any
+//! other part of the client crate.
 
 /// Units and their size in bytes. A number without a unit is in bytes.
 const UNITS: [(&str, u64); 6] = [
@@ -108,7 +108,7 @@ mod tests {
         }
     }
 
-    /// A limit must be what the user meant, and a unit such as `MB` does not say that.
+    /// `MB` could mean 10^6 or 2^20 bytes, and a wrong guess would set a limit that the user did not intend.
     #[test]
     fn a_unit_with_two_meanings_is_asked_about() {
         for (text, wanted) in [("1k", "1KiB"), ("64MB", "64MiB"), ("2 G", "2GiB")] {

@@ -130,7 +130,7 @@ mod tests {
         }
     }
 
-    /// If the clock overflowed, a timeout that is meant to last forever would end at once.
+    /// A huge timeout could overflow the computation of its deadline, and would then expire at once.
     #[test]
     fn a_time_that_no_clock_counts_is_refused() {
         for text in ["1000000d", "99999999999999999999h"] {

@@ -1,7 +1,9 @@
-//! Tracks how long a lease of the state machine `kv` is known to be valid, and defines the errors of leases.
+//! Tracks how long a lease is known to be valid, and defines the errors of leases. Leases are granted by the *store*, a
+//! Raft group that runs the key-value state machine `kv`.
 //!
-//! A holder that is cut off from the cluster cannot be notified that its lease has expired. It therefore uses its own
-//! clock, and counts the lease's time to live (TTL) from when it sent the last renewal that the group has confirmed.
+//! A holder that is cut off from the cluster cannot be notified that its lease has expired. The holder therefore
+//! measures the lease's time to live (TTL) on its own clock. The TTL starts when the holder sends a renewal, provided
+//! that the store confirms that renewal.
 
 use crate::clock::{nanoseconds, reliable_until_ns};
 use crate::error::ClientError;
@@ -13,10 +15,12 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LeaseLoss {
-    /// The group has confirmed no renewal for nine tenths of the lease's time to live.
+    /// The store has confirmed no renewal for nine tenths of the lease's time to live. The last tenth is a margin for
+    /// clock drift.
     #[error("the cluster has not confirmed it in time")]
     Unconfirmed,
-    /// The store no longer has the lease. It was revoked, or lost in a forced recovery, or its keyspace was deleted.
+    /// The store no longer has the lease. For example, the lease was revoked, or its keyspace was deleted, or a forced
+    /// recovery of the Raft group has lost it.
     #[error("the store does not have it any more")]
     Ended,
 }
@@ -40,8 +44,9 @@ pub enum LeaseError {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaseValidity {
     ttl: Duration,
-    /// When the holder sent the last grant or renewal request that the group has confirmed.
+    /// The send time of the latest grant or renewal request that the store has confirmed.
     confirmed_ns: u64,
+    /// Whether the store has answered a renewal by saying that it no longer has the lease.
     has_ended: bool,
 }
 
@@ -54,17 +59,18 @@ impl LeaseValidity {
         }
     }
 
-    /// Returns when the next renewal is due, which is a fifth of the TTL after `confirmed_ns`. The lease counts as lost
-    /// after nine tenths of the TTL, so it survives an outage of seven tenths.
+    /// Returns when the next renewal is due: 20% of the TTL after `confirmed_ns`. The lease counts as lost at 90%,
+    /// which leaves 70% of the TTL for retries during an outage.
     pub(crate) fn renewal_ns(self) -> u64 {
         self.confirmed_ns.saturating_add(nanoseconds(self.ttl) / 5)
     }
 
-    /// Returns the time from which the group may have expired the lease.
+    /// Returns the time from which the lease counts as lost, unless another renewal is confirmed.
     pub(crate) fn loss_ns(self) -> u64 {
         reliable_until_ns(self.confirmed_ns, self.ttl)
     }
 
+    /// Returns why the lease counts as lost at `now_ns`, or `None` if it is still valid.
     pub(crate) fn loss(self, now_ns: u64) -> Option<LeaseLoss> {
         if self.has_ended {
             Some(LeaseLoss::Ended)
@@ -76,7 +82,7 @@ impl LeaseValidity {
     }
 
     /// Records the answer to a renewal that was sent at `sent_ns`. Ignores the answer if the lease already counts as
-    /// lost, because the holder may have seen that loss.
+    /// lost, because the holder may already have acted on the loss.
     pub(crate) fn on_answer(&mut self, is_renewed: bool, sent_ns: u64, now_ns: u64) {
         match (self.loss(now_ns), is_renewed) {
             (None, true) => self.confirmed_ns = sent_ns,

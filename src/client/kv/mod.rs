@@ -1,7 +1,11 @@
-//! The updates of watches and the errors of leases, for the state machine `kv`.
+//! Types for the watches and leases of the key-value state machine `kv`: the updates that a watch delivers, and the
+//! errors of a lease.
 //!
-//! In both clients, `Keyspace::watch_keys` starts a watch and `Keyspace::grant_lease` creates a lease. The commands and
-//! queries of the state machine are in [`crate::resources::kv`], and the errors of a watch are in [`crate::watch`].
+//! `Keyspace::watch_keys` starts a watch, and `Keyspace::grant_lease` creates a lease. Both the Tokio client and the
+//! blocking client have these methods.
+//!
+//! The commands and queries of the state machine are in [`crate::resources::kv`]. The errors of a watch are in
+//! [`crate::watch`].
 
 mod lease_validity;
 mod update;

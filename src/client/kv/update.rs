@@ -1,5 +1,6 @@
-//! The starting points and the updates of a watch of the state machine `kv`. A `kv` store numbers its modifications
-//! with consecutive *revisions*. One revision can change several keys.
+//! Defines where a watch of the key-value state machine `kv` starts, and which updates it delivers.
+//!
+//! A `kv` store numbers its modifications with consecutive *revisions*. One revision can change several keys.
 
 use crate::watch::Interruption;
 
@@ -9,11 +10,11 @@ use crate::watch::Interruption;
 pub enum Start {
     /// The watch starts with the store's next revision.
     Now,
-    /// The watch first delivers the current values of the watched keys in one update, and then their changes. That
-    /// first update is left out if none of the keys exists.
+    /// The watch first delivers the current values of the watched keys in one update, and then their changes. If no
+    /// watched key exists yet, there is no such initial update.
     PresentValues,
-    /// The watch starts with the first revision after this one. To resume an earlier watcher of the same keys, pass its
-    /// `revision()`.
+    /// The watch starts with the first revision after the given revision. To resume an earlier watch of the same keys,
+    /// pass the value of its `KvWatcher::revision`.
     After(u64),
 }
 
@@ -24,9 +25,10 @@ pub enum Update {
     /// All changes that one revision made to the watched keys, in the order in which it made them. Each revision is
     /// delivered once, and is never split. The initial values of `Start::PresentValues` also arrive as one such update.
     Changed(Vec<Change>),
-    /// The watch is in contact with its group, and has delivered all changes that it had to catch up on.
+    /// The watch is connected to the store, and has delivered its backlog of changes.
     CaughtUp,
-    /// Changes may be delayed until the next `CaughtUp`. The watch recovers by itself, and skips no change.
+    /// The watch was interrupted, so changes may be delayed until the next `CaughtUp`. The watch recovers by itself,
+    /// and skips no change.
     Interrupted(Interruption),
 }
 
@@ -36,8 +38,8 @@ pub enum Update {
 pub struct Change {
     /// The key.
     pub key: Vec<u8>,
-    /// The complete value, however large it is. `None` after a deletion, in which case `created`, `version` and `lease`
-    /// are 0.
+    /// The complete value, however large it is. After a deletion it is `None`, and the fields `created`, `version` and
+    /// `lease` are 0.
     pub value: Option<Vec<u8>>,
     /// The revision that made the change.
     pub revision: u64,

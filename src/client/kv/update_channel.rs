@@ -1,9 +1,11 @@
-//! The channel that carries the updates of a `kv` watch to the program's `KvWatcher`. The sender is the watch's
-//! background task or thread (`KvWatchTask`), called the *follower* here. The channel also tracks the revision up to
-//! which the program has taken the updates.
+//! The channel that carries the updates of a watch of the key-value store `kv`.
 //!
-//! The channel needs no size limit. The store keeps the history, so the follower requests the next page of changes only
-//! when the program has emptied the channel.
+//! The sender is the *watch task* (`KvWatchTask`), which fetches changes from the store in the background. The receiver
+//! is the *program*, which takes the updates through its `KvWatcher`. The channel also tracks the store revision up to
+//! which the program has taken all changes.
+//!
+//! The channel needs no size limit. The watch task fetches the next page of changes only when the program has emptied
+//! the channel. Until then, the changes wait in the store's history.
 
 use super::update::Update;
 use crate::calls::status::{SessionState, SessionStatus};
@@ -16,16 +18,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug, Default)]
 struct State {
-    /// The queued items. Each is paired with the revision that the program reaches by taking it.
+    /// The queued items, each with the value of `sent` at the time when it was queued.
     items: VecDeque<(Result<Update, WatchError>, u64)>,
     /// The revision up to which the program has taken all changes.
     taken: u64,
     /// The revision up to which all changes are either taken or queued in `items`.
     sent: u64,
-    /// The status of the session in which the follower has caught up. `None` before that, and after an interruption.
+    /// The status of the client session that the watch task used when it last caught up with the store. `None` if the
+    /// task has not caught up yet, or was interrupted since.
     session: Option<SessionStatus>,
-    /// The last interruption that was queued since the follower caught up. It keeps the retries of a long outage from
-    /// reporting the same interruption repeatedly.
+    /// The interruption that was queued last. Cleared when the watch task catches up. Used to avoid reporting the same
+    /// interruption for each retry during an outage.
     interruption: Option<Interruption>,
     /// Whether the watch has failed, or either end of the channel was dropped.
     has_ended: bool,
@@ -33,11 +36,11 @@ struct State {
     follower_waker: Option<Waker>,
 }
 
-/// The program's end of the channel. Dropping it stops the follower.
+/// The program's end of the channel. Dropping it stops the watch task.
 #[derive(Debug)]
 pub(crate) struct UpdateReceiver(Arc<Mutex<State>>);
 
-/// The follower's end of the channel.
+/// The watch task's end of the channel.
 #[derive(Debug)]
 pub(crate) struct UpdateSender(Arc<Mutex<State>>);
 
@@ -57,7 +60,7 @@ impl UpdateReceiver {
         (Self(Arc::clone(&state)), UpdateSender(state))
     }
 
-    /// Polls for the next update. An error is returned once, and all later polls return `None`.
+    /// Polls for the next update. An error ends the watch: later polls return `None`.
     pub(crate) fn poll_next(
         &self,
         context: &Context<'_>,
@@ -82,8 +85,8 @@ impl UpdateReceiver {
         Poll::Ready(Some(item))
     }
 
-    /// Returns whether the follower has caught up in a session that is still open, and the program has taken the notice
-    /// of that.
+    /// Returns whether the watch is live: the program has taken the latest `Update::CaughtUp`, no interruption has
+    /// followed, and the watch task's session is still open. Changes may still be queued.
     pub(crate) fn is_current(&self) -> bool {
         let state = lock(&self.0);
         let is_open = |it: &SessionStatus| it.value().state() == SessionState::Open;
@@ -93,6 +96,7 @@ impl UpdateReceiver {
             && state.items.iter().all(is_change)
     }
 
+    /// Returns the revision up to which the program has taken all changes.
     pub(crate) fn revision(&self) -> u64 {
         lock(&self.0).taken
     }
@@ -118,8 +122,8 @@ impl State {
 }
 
 impl UpdateSender {
-    /// Advances the channel to `revision`, and queues `update` if there is one. The caller must already have sent the
-    /// updates of all earlier revisions.
+    /// Records that the watch task has processed all changes up to `revision`, and queues `update` if there is one. The
+    /// caller must already have sent the updates of all earlier revisions.
     pub(crate) fn advance(&self, revision: u64, update: Option<Update>) {
         let mut state = lock(&self.0);
         state.sent = revision;
@@ -152,10 +156,10 @@ impl UpdateSender {
         }
     }
 
-    /// Polls until the program has taken all queued items. Returns an error if the watch has ended.
+    /// Returns `Ready(Ok)` once the program has taken all queued items, or `Ready(Err)` if the watch has ended.
     pub(crate) fn poll_capacity(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
-        // `poll_end` stores the waker before the queue is checked, so no wakeup is missed if the program empties the
-        // queue in between.
+        // Call `poll_end` first, because it registers the waker. Otherwise the program could empty the queue just after
+        // the check below, and the wakeup would be missed.
         let end = self.poll_end(context);
         match end.is_pending() && lock(&self.0).items.is_empty() {
             true => Poll::Ready(Ok(())),
@@ -163,7 +167,7 @@ impl UpdateSender {
         }
     }
 
-    /// Polls until the watch has ended, for example because the program has dropped its watcher.
+    /// Returns `Ready` once the watch has ended, for example because the program has dropped its watcher.
     pub(crate) fn poll_end(&self, context: &Context<'_>) -> Poll<WatchError> {
         let mut state = lock(&self.0);
         state.follower_waker = Some(context.waker().clone());
@@ -175,8 +179,8 @@ impl UpdateSender {
 }
 
 impl Drop for UpdateSender {
-    /// Ends the watch, so that the program does not wait forever. This matters only if the follower's runtime shuts
-    /// down, because the follower otherwise runs until the watch has ended.
+    /// Ends the watch, so that the program does not wait forever. Normally the watch has already ended, but the watch
+    /// task is also dropped when its runtime shuts down.
     fn drop(&mut self) {
         self.fail(closed_error());
     }

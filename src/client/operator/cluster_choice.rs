@@ -2,7 +2,7 @@
 //!
 //! An address may have been reassigned to a node of another cluster. A program that simply used the first endpoint that
 //! answers could then read and write in the wrong cluster. So all endpoints are asked in parallel, and their answers
-//! are compared.
+//! are compared. The caller may also state the name of the cluster that it *expects*.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
@@ -16,15 +16,16 @@ use std::thread;
 use std::time::Duration;
 use thiserror::Error;
 
-/// The upper limit for the wait for silent endpoints, which otherwise is a quarter of the remaining time. If a cluster
-/// name is expected and no member of that cluster has answered yet, the wait lasts until the deadline instead.
+/// The longest wait for endpoints that have not answered. The wait is also limited to a quarter of the remaining time.
+///
+/// If a cluster name is expected, these limits apply only once a node of that cluster has answered.
 const SILENT_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
-/// The longest further wait for silent endpoints, once a majority of the endpoints has answered as members of a
-/// cluster. If a name is expected, only members of a cluster with that name count.
+/// How much longer to wait for the other endpoints once a majority of the endpoints has reported a cluster. If a name
+/// is expected, only endpoints that report that name count.
 const MAJORITY_GRACE: Duration = Duration::from_millis(200);
 
-/// An endpoint, and the cluster of the node that answers there.
+/// The answer of one endpoint: the cluster to which its node belongs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sighting {
@@ -40,25 +41,26 @@ pub struct Sighting {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChosenCluster {
-    /// The name of the cluster. `None` if no member answered, or if no endpoint was asked.
+    /// The name of the chosen cluster. `None` if no endpoint reported a cluster, or if no endpoint was asked.
     pub name: Option<String>,
     /// The endpoints at which members of the cluster answered, in the order of the list.
     pub members: Vec<String>,
-    /// The endpoints that did not answer or were not asked, or whose node belongs to no cluster yet.
+    /// The endpoints whose cluster is unknown. Such an endpoint did not answer, was not asked, or leads to a node that
+    /// has not joined a cluster yet.
     pub unknown: Vec<String>,
     /// The endpoints that belong to a cluster whose name is not the expected one.
     pub strangers: Vec<Sighting>,
 }
 
-/// Why a list of endpoints does not identify a cluster. Nothing was changed.
+/// The reason why a list of endpoints does not identify one cluster. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ChoiceError {
-    /// The endpoints belong to different clusters, and either no name was expected or several of the clusters have the
-    /// expected name. Correct the list of endpoints.
+    /// The endpoints belong to several clusters, and no expected name singles out one of them. Correct the list of
+    /// endpoints.
     #[error("the nodes belong to different clusters: {}", join_sightings(.0))]
     Several(Vec<Sighting>),
-    /// Only clusters with other names than the expected one answered. Correct the name or the list of endpoints.
+    /// A name was expected, but all clusters that answered have other names. Correct the name or the list of endpoints.
     #[error("only other clusters answer: {}", join_sightings(.0))]
     Others(Vec<Sighting>),
     /// A name was expected, but no member of any cluster answered.
@@ -80,9 +82,10 @@ fn join_sightings(sightings: &[Sighting]) -> String {
 
 /// Asks all endpoints in parallel which cluster they belong to, and chooses the cluster to use.
 ///
-/// With an `expected` name, nodes of other clusters are skipped, and a member of the named cluster must answer within
-/// `timeout`. Without a name, all nodes that answer must belong to the same cluster, and a single endpoint is not asked
-/// at all.
+/// * If `expected` names a cluster, a member of that cluster must answer within `timeout`. Nodes of other clusters are
+///   skipped.
+/// * If `expected` is `None`, all nodes that answer must belong to the same cluster. If the list has only one endpoint,
+///   there is nothing to compare, and no request is sent.
 ///
 /// # Errors
 /// Fails if the answers do not identify one cluster. See [`ChoiceError`].
@@ -122,7 +125,9 @@ pub fn choose_cluster(
 }
 
 /// Asks all endpoints in parallel for their cluster. Returns the answers that arrive in time, in the order of the list.
-/// Also returns the last error of an endpoint, or `TimedOut` if no endpoint failed.
+///
+/// Also returns an error for the caller to report if there is no answer. It is the last error of an endpoint, or
+/// `TimedOut` if no endpoint failed.
 fn identify_clusters(
     endpoints: &[String],
     expected: Option<&str>,
@@ -131,8 +136,8 @@ fn identify_clusters(
     let (sender, receiver) = channel();
     for address in endpoints.iter().cloned() {
         let sender = sender.clone();
-        // This function may have returned by the time the answer arrives. If the thread cannot be spawned, the endpoint
-        // counts as silent.
+        // The thread is detached, so that a silent endpoint does not delay the return. If the thread cannot be spawned,
+        // the endpoint counts as not answering.
         let _ = thread::Builder::new()
             .name("sighting".to_owned())
             .spawn(move || sender.send(Sighting::probe(address, deadline)));
@@ -179,6 +184,7 @@ impl Sighting {
         }
     }
 
+    /// Returns whether the cluster has the `expected` name. Any cluster matches if no name is expected.
     fn has_name(&self, expected: Option<&str>) -> bool {
         expected.is_none_or(|name| name == self.name)
     }

@@ -4,8 +4,8 @@ use crate::clock::{nanoseconds, now_ns};
 use std::thread;
 use std::time::Duration;
 
-/// The least time that is worth giving to an attempt. A shorter attempt would time out, and that timeout would hide why
-/// the earlier attempts failed.
+/// The shortest time that is worth giving to an attempt. With less time, the attempt would probably time out, and the
+/// caller would see that timeout instead of the error of the earlier attempts.
 pub(super) const ATTEMPT_MIN: Duration = Duration::from_millis(20);
 
 /// The point in time at which a caller stops waiting for a request.
@@ -27,15 +27,15 @@ impl Deadline {
         }
     }
 
-    /// Returns the deadline for the next attempt, if `askings` attempts remain. Each attempt gets an equal share of the
-    /// remaining time, so that one silent node does not use up the time of the other nodes.
+    /// Returns the deadline for the next attempt, given the number of attempts that remain. Each attempt gets an equal
+    /// share of the remaining time, so that one silent node does not use up the time of the other nodes.
     #[must_use]
     pub fn share(&self, askings: usize) -> Self {
         let askings = u32::try_from(askings).unwrap_or(u32::MAX).max(1);
         Self::after(self.left().unwrap_or_default() / askings)
     }
 
-    /// Returns a deadline that ends when this deadline does, or `time` from now if that is earlier.
+    /// Returns the earlier of this deadline and a deadline that is `time` from now.
     #[must_use]
     pub fn at_most(&self, time: Duration) -> Self {
         Self::after(self.left().unwrap_or_default().min(time))
@@ -54,8 +54,10 @@ impl Deadline {
         (left_ns > 0).then(|| Duration::from_nanos(left_ns))
     }
 
-    /// Sleeps for `pause` before a retry, and returns whether enough time is left for that retry. Returns `false`
-    /// without sleeping if the deadline would pass during the pause.
+    /// Sleeps for `pause` before a retry, and returns whether enough time is left for that retry. Enough time means
+    /// more than 20 ms, or more than `pause` if `pause` is shorter.
+    ///
+    /// Returns `false` without sleeping if the deadline would pass during the pause.
     #[must_use]
     pub fn pause(&self, pause: Duration) -> bool {
         let has_time = self.left().is_some_and(|left| left > pause);

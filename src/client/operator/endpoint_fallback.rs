@@ -1,8 +1,11 @@
 //! Finds the address at which this host can reach each node.
 //!
-//! The cluster map lists each node's own address. Behind a forwarded port (`docker -p`, `ssh -L`), that address may be
-//! unreachable, and the node answers only at an *endpoint*, an address that the user gave. So each endpoint that is not
-//! in the map is asked which node it leads to, and is used if that node's own address does not answer.
+//! The cluster map lists an address for each node, called its *own address* here. Behind a forwarded port (`docker -p`,
+//! `ssh -L`), that address may be unreachable. The node then answers only at an *endpoint*, which is an address that
+//! the user gave.
+//!
+//! For each endpoint that is not in the map, this module asks which node answers there. If that node does not answer at
+//! its own address, the endpoint is used instead.
 
 use super::deadline::Deadline;
 use super::requests::ask;
@@ -15,20 +18,22 @@ use std::time::Duration;
 /// The timeout for asking an endpoint which node it leads to.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The timeout for checking whether a node that answered at an endpoint also answers at its own address.
+/// The timeout for checking whether a node answers at its own address.
 const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Returns the address at which to reach each of `nodes`. That is the node's own address from the cluster map, unless
-/// the node answers only at one of the `endpoints`, as behind a forwarded port.
+/// Returns the address at which to reach each of `nodes`. Normally that is the address in the cluster map. If a node
+/// does not answer there but answers at one of the `endpoints`, for example through a forwarded port, that endpoint is
+/// returned instead.
 ///
-/// Sends no request if all endpoints are addresses of `nodes`. Takes at most half of the time that is left until
-/// `deadline`.
+/// Sends no request if all endpoints are addresses of `nodes`. Uses at most half of the time until `deadline`: up to
+/// two requests per endpoint, each limited to a quarter.
 #[must_use]
 pub fn locate(
     endpoints: &[String],
     nodes: &[MapNode],
     deadline: Deadline,
 ) -> BTreeMap<NodeId, String> {
+    // Returns the node that answers at `address`. The node is recognized by its unique `incarnation` id.
     let node_at = |address: &str, timeout| {
         let info = ask(
             address,

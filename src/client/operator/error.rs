@@ -1,21 +1,21 @@
 //! Defines the errors of admin requests, and says whether a failed request may still have been carried out.
 //!
-//! The error depends on the step that failed. A *hello* is the handshake message that each side sends first.
+//! The error depends on the step that failed:
 //!
-//! ```text
-//!   name ──> connection ──> hello, both ways ──> request ──────> answer
-//!    │           │               │                  │
-//!    │           │               │                  └ OutcomeUnknown, if the request changes something
-//!    │           │               └ NotMargay, OtherProtocol, OtherCluster, Refused
-//!    │           └ NotReached
-//!    └ NameNotResolved                                              TimedOut: at any step, if nothing was changed
-//! ```
+//! | step | usual errors |
+//! | --- | --- |
+//! | resolving the name | `NameNotResolved` |
+//! | connecting | `NotReached`, `TimedOut` |
+//! | the handshake | `NotMargay`, `OtherProtocol`, `OtherCluster`, `Refused`, `TimedOut` |
+//! | a request that only reads | `Refused`, `NotReached`, `TimedOut` |
+//! | a request that changes something | `Refused`, `OutcomeUnknown` |
 
 use crate::error::{Conclusion, conclusion_of};
 use margay_wire::Refusal;
 use thiserror::Error;
 
-/// Why an admin request to a node failed. `address` is the address of that node, as the caller wrote it.
+/// The reason why an admin request to a node failed. The field `address` is the node's `host:port`, before name
+/// resolution.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum OperatorError {
     /// The list of addresses is empty.
@@ -50,7 +50,7 @@ pub enum OperatorError {
     OutcomeUnknown {
         /// The node that was asked.
         address: String,
-        /// How the answer was lost.
+        /// Why the outcome is unknown, for example the error of the connection.
         reason: String,
     },
     /// The other side does not speak Margay's protocol. Check the port.
@@ -61,7 +61,7 @@ pub enum OperatorError {
         /// How the response differs from Margay's protocol.
         reason: String,
     },
-    /// The node runs an incompatible version of Margay. Use the binary of the cluster's version.
+    /// The node runs an incompatible version of Margay. Use a client of the same version as the cluster.
     #[error("{address}: speaks protocol {protocol_min} to {protocol_max}")]
     OtherProtocol {
         /// The node that was asked.
@@ -77,16 +77,15 @@ pub enum OperatorError {
         /// The node that was asked.
         address: String,
     },
-    /// The node refused the request. [`OperatorError::conclusion`] says whether the request may nevertheless have been
-    /// carried out.
+    /// The node refused the request. Some refusals leave the outcome unknown; see [`OperatorError::conclusion`].
     ///
-    /// If the node is too old to know the request, the client reports the refusal `BadRequest` without sending the
-    /// request.
+    /// The client also produces this error itself, with the refusal `BadRequest`, if the node is too old to know the
+    /// request. The request is then not sent.
     #[error("{address}: refused: {refusal}")]
     Refused {
         /// The node that was asked.
         address: String,
-        /// The reason that the node gave.
+        /// The reason for the refusal.
         refusal: Refusal,
     },
     /// The request does not fit in a frame, and was not sent.
@@ -98,7 +97,8 @@ pub enum OperatorError {
 }
 
 impl OperatorError {
-    /// Returns whether the request may have been carried out, as far as this error shows.
+    /// Returns what this error implies about the request: it was refused, was not carried out, or may have been carried
+    /// out.
     #[must_use]
     pub const fn conclusion(&self) -> Conclusion {
         match self {
@@ -126,8 +126,8 @@ impl OperatorError {
     }
 
     /// Returns whether the error may be transient, so that the same request to the same node may succeed a moment
-    /// later. For example, an election may be in progress, the node may be starting, its host name may not resolve yet,
-    /// or the response may have been lost.
+    /// later. Examples are an election in progress, a node that is starting, a host name that does not resolve yet, and
+    /// a lost response.
     #[must_use]
     pub const fn may_pass(&self) -> bool {
         match self {

@@ -1,5 +1,7 @@
-//! Finds the nodes that lack disk space or memory, to explain why a command was refused with `NoSpace`. The refusal
-//! does not name those nodes, so each node is asked for its health.
+//! Finds the nodes that lack disk space or memory, to explain why a command was refused with `NoSpace`.
+//!
+//! The refusal does not name those nodes, so each node is asked for its status. The status lists the node's health
+//! problems, each with a numeric *message code*.
 
 use super::deadline::Deadline;
 use super::endpoint_fallback::locate;
@@ -21,16 +23,16 @@ pub struct FullNode {
     pub node: NodeId,
     /// The address of the node in the cluster map.
     pub address: String,
-    /// The number of the message code that the node reports: 212 if its disk is full, 255 if its memory is full, and
-    /// 256 if a group's state does not fit into its memory.
+    /// The message code of the shortage: 212 if the node's disk is full, 255 if its memory is full, and 256 if the
+    /// state of a Raft group does not fit into its memory.
     pub code: u16,
     /// A text that says what the node lacks, with the amounts.
     pub reason: String,
 }
 
 impl FullNode {
-    /// The message codes that make a node count as full, in order of priority. If a node reports several, `code` is the
-    /// first of them in this list.
+    /// The message codes that make a node count as full: memory full (255), disk full (212), and a group too large for
+    /// memory (256). If a node reports several, the earliest in this list is used for the field `code`.
     pub const CODES: [u16; 3] = [255, DISK_CODE, 256];
 }
 
@@ -45,8 +47,9 @@ impl fmt::Display for FullNode {
 }
 
 /// Returns the nodes that lack disk space or memory, and thus cause [`Refusal::NoSpace`](crate::Refusal::NoSpace).
-/// Nodes that do not answer are left out. This asks every node, so call it once for many refusals rather than once for
-/// each.
+/// Nodes that do not answer are left out.
+///
+/// This function sends a request to every node, so do not call it for each refused command.
 ///
 /// # Errors
 /// Fails if no endpoint returns the cluster map. Nothing is changed.
@@ -54,13 +57,15 @@ pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNod
     let deadline = Deadline::after(timeout);
     let map = ask_cluster(endpoints, &MapRequest, deadline)?;
     let addresses = locate(endpoints, &map.nodes, deadline);
+    // The status of individual groups is not needed, so ask for only one group.
     let request = StatusRequest {
         from_group: GroupId::SYSTEM,
         groups_max: 1,
     };
     let check_node = |node: &MapNode| {
         let status = ask(&addresses[&node.node], &request, deadline).ok()?;
-        // A node also reports the disk's code when it only predicts a shortage. Ignore the code in that case.
+        // Ignore `DISK_CODE` if all shards (cores) of the node still have disk space. The code is then only a
+        // prediction.
         let has_disk_space = status.shards.iter().all(|it| it.space == SpaceMark::Free);
         let reason = FullNode::CODES
             .iter()

@@ -1,16 +1,12 @@
 //! Connects to the nodes of a list with staggered starts, so that a node that hangs does not block a request to the
 //! others.
 //!
-//! To *greet* a node is to connect to it and exchange hellos (handshake messages). The caller sends its request to the
-//! first node that answers:
+//! To *greet* a node is to connect to it and perform the handshake. A *round* greets the nodes in the order of the
+//! list. If a node has not answered after 200 ms, the round greets the next node in parallel. The caller sends its
+//! request to the first node that answers. A later round skips the nodes whose greeting is still pending.
 //!
-//! ```text
-//!   n1 ──hello──> ...................... silent      later rounds do not greet n1 while this hello is pending
-//!   n2      └ 200 ms ──hello──> hello ──> request
-//! ```
-//!
-//! Each greeting runs in its own thread, which ends at the deadline at the latest. Results that arrive too late are
-//! dropped.
+//! Each greeting runs in its own thread, and times out at the deadline. Results that arrive after the `Greeter` was
+//! dropped are discarded.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
@@ -19,8 +15,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-/// How long to wait for a node before greeting the next node in parallel. A node that is silent for this long is busy
-/// or hangs.
+/// How long to wait for a node before greeting the next node in parallel. Also how long a round waits for a further
+/// result once a greeting has succeeded.
 const NEXT_NODE_DELAY: Duration = Duration::from_millis(200);
 
 /// A list of nodes, with the greetings that are still pending.
@@ -33,7 +29,7 @@ pub(super) struct Greeter<'a> {
     is_pending: Vec<bool>,
 }
 
-/// The position of a node in the list, and either a connection to the node or the reason why the greeting failed.
+/// The result of a greeting: the node's position in the list, and the connection or the error.
 pub(super) type GreetingResult = (usize, Result<Link, OperatorError>);
 
 /// One pass over the list, which greets each node at most once and yields the results.
@@ -41,7 +37,8 @@ pub(super) struct Round<'a, 'b> {
     greeter: &'a mut Greeter<'b>,
     /// The position in the list of the next node to greet.
     next: usize,
-    /// Whether a greeting has succeeded in this round. The round then waits only briefly for the other nodes.
+    /// Whether a greeting has succeeded in this round. If so, the round waits only `NEXT_NODE_DELAY` for each further
+    /// result, instead of until the deadline.
     has_answer: bool,
 }
 
@@ -66,6 +63,7 @@ impl<'a> Greeter<'a> {
         }
     }
 
+    /// Starts a thread that greets the node at `position`, unless a greeting of that node is already pending.
     fn greet(&mut self, position: usize) {
         if std::mem::replace(&mut self.is_pending[position], true) {
             return;
@@ -118,8 +116,8 @@ impl Iterator for Round<'_, '_> {
         };
         let result = self.greeter.await_result(timeout);
         if result.is_none() && !self.has_answer {
-            // The kernel rounds long socket timeouts up, so the thread may not have reported its timeout yet. Report
-            // the timeout here instead.
+            // Even the extra wait brought no result, which can happen because the kernel rounds long socket timeouts
+            // up. Stop waiting for the threads, and report the timeout here.
             self.greeter.is_pending.fill(false);
             let address = self.greeter.endpoints[position].clone();
             return Some((position, Err(OperatorError::TimedOut { address })));

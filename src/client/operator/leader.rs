@@ -1,5 +1,5 @@
-//! Sends an admin request to the leader of a Raft group. The addresses that the user gave need not have a replica of
-//! the group, so the group's members are looked up in the cluster map.
+//! Sends an admin request to the leader of a Raft group. The *endpoints*, which are the node addresses that the user
+//! gave, may not include any member of the group. So the members are looked up in the cluster map.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
@@ -10,13 +10,14 @@ use margay_types::GroupId;
 use margay_wire::admin::{Map, MapRequest};
 use std::time::Duration;
 
-/// The interval at which the cluster map is fetched again while no leader answers. The group may have moved to other
-/// nodes, or may have been deleted.
+/// How often the cluster map is fetched again while no leader answers, in case the group has moved to other nodes or
+/// was deleted. Also the timeout of each such fetch.
 const MAP_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Sends a request to the leader of `group`. Tries the members that `map` lists and then the `endpoints`, and follows a
-/// redirect to the leader. Retries until the deadline as long as the failures are transient. Returns `None` if the
-/// cluster has no such group.
+/// Sends a request to the leader of `group`, and returns its answer. Returns `None` if the cluster has no such group.
+///
+/// Tries the group's members according to `map` first, and then the other `endpoints`. Follows a redirect to the
+/// leader. Retries transient failures until the deadline.
 ///
 /// # Errors
 /// Fails like [`ask_cluster`].

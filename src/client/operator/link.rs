@@ -1,7 +1,9 @@
 //! A blocking connection to a node that carries one admin request at a time. The connection starts with an exchange of
-//! *hellos*, the handshake messages that state each side's protocol versions.
+//! *hellos*, the handshake messages that state which protocol versions each side supports. The type `Rules` holds such
+//! a version.
 //!
-//! Most requests open a new connection. Admin requests are rare, and a new connection cannot be stale.
+//! Most callers open a new connection for each request. That is cheap enough because admin requests are rare, and it
+//! avoids stale connections.
 
 use super::deadline::{ATTEMPT_MIN, Deadline};
 use super::error::OperatorError;
@@ -18,7 +20,7 @@ use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-/// The request number in every frame. A constant is enough, because only one request is in flight per connection.
+/// The request id in every frame. A constant is enough, because only one request is in flight per connection.
 pub(super) const REQUEST: u64 = 1;
 /// The maximum number of bytes that one read takes from the socket.
 const READ_BUFFER_BYTES: usize = 64 << 10;
@@ -28,10 +30,10 @@ pub(super) struct Link {
     address: String,
     stream: Socket,
     deadline: Deadline,
-    /// Whether the last request only reads or may change something. If a change gets no response, its outcome is
-    /// unknown.
+    /// Whether the current request only reads, or may change something. This decides which error a lost response
+    /// causes.
     effect: Effect,
-    /// The newest cluster version that the node supports, according to its hello.
+    /// The newest protocol version that the node supports, according to its hello.
     newest_rules: Rules,
     /// Whether frames carry checksums. They do if the connection has no TLS and the node supports them.
     has_checksums: bool,
@@ -53,8 +55,8 @@ impl Link {
         let mut last = io::Error::from(ErrorKind::TimedOut);
         for (tried, socket_address) in socket_addresses.iter().enumerate() {
             let share = deadline.share(socket_addresses.len() - tried);
-            // Try briefly even if the deadline has passed, so that a delayed caller still learns that nothing listens
-            // at the address.
+            // Make a short attempt even if the deadline has passed. If nothing listens at the address, the caller then
+            // gets `NotReached` instead of a misleading `TimedOut`.
             let left = share.left().unwrap_or(ATTEMPT_MIN);
             let connected = TcpStream::connect_timeout(socket_address, left);
             match connected.and_then(|it| Socket::new(it, address, deadline)) {
@@ -70,7 +72,8 @@ impl Link {
                     link.greet()?;
                     return Ok(link);
                 }
-                // Keep an earlier TLS error. It is more informative than a failure to connect to a later address.
+                // TLS errors have the kind `Other`. Keep an earlier TLS error, because it is more informative than a
+                // failure to connect to a later address.
                 Err(_) if last.kind() == ErrorKind::Other => {}
                 Err(error) => last = error,
             }
@@ -78,18 +81,18 @@ impl Link {
         Err(connection_error(address, Effect::Reads, &last))
     }
 
-    /// Returns the address of the node, as the caller wrote it.
+    /// Returns the `host:port` with which the link was opened.
     pub(super) fn address(&self) -> &str {
         &self.address
     }
 
-    /// Returns the newest cluster version that the node supports.
+    /// Returns the newest protocol version that the node supports.
     pub(super) fn newest_rules(&self) -> Rules {
         self.newest_rules
     }
 
-    /// Sends a request and waits for the response. If the node is too old to know the request, fails with `BadRequest`
-    /// without sending it.
+    /// Sends `frame`, which is the encoded form of the request `question`, and waits for the response. If the node is
+    /// too old to know the request, fails with `BadRequest` without sending anything.
     pub(super) fn ask<Q: Question>(
         &mut self,
         question: &Q,
@@ -112,6 +115,7 @@ impl Link {
         self.await_response::<Q>()
     }
 
+    /// Exchanges hellos with the node. Fails if the node is incompatible or refuses the connection.
     fn greet(&mut self) -> Result<(), OperatorError> {
         self.send(&Hello::of_client(HelloKind::Admin, ClusterId::ZERO).encode())?;
         let mut bytes = [0; HELLO_BYTES];
@@ -141,6 +145,7 @@ impl Link {
         self.require_accepted(&hello)
     }
 
+    /// Fails if the node's `hello` refuses the connection, or shares no protocol version with this client.
     fn require_accepted(&self, hello: &Hello) -> Result<(), OperatorError> {
         let address = self.address.clone();
         if hello.common_version().is_none() || hello.refusal == Some(Code::VersionRefused) {
@@ -270,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_port_without_a_listener_is_not_called_slow_when_the_time_is_up() {
-        // The port of a client is taken, and nothing listens there.
+        // Use the local port of a connected socket: no other test can bind it, and nothing listens on it.
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let address = client.local_addr().unwrap().to_string();

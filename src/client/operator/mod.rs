@@ -1,18 +1,15 @@
 //! Sends admin requests to nodes, for example to read a node's status or to create a keyspace. The calls block, and
 //! most requests use a connection of their own.
 //!
-//! `ask` sends a request to one node, once. `ask_cluster` tries a list of nodes, follows redirects to the leader, and
-//! retries until its deadline:
-//!
-//! ```text
-//!   ask:          resolve the name ──> connect ──> exchange hellos (handshake) ──> request ──> response
-//!   ask_cluster:  for each node: ask ──> if the node names a leader, ask that leader
-//! ```
+//! * `ask` sends a request to one node, once.
+//! * `ask_cluster` tries a list of nodes, follows redirects to the leader, and retries transient failures until its
+//!   deadline.
 //!
 //! Requests that only read can be retried on any node. Requests that change something are designed to be safe to retry
-//! too. Still, if such a request was sent and not answered, the error says that its outcome is unknown.
+//! too. If a change was sent but not answered, the error says that its outcome is unknown.
 //!
-//! *Group 0* is the Raft group that stores the cluster's metadata, such as its nodes and keyspaces.
+//! A *keyspace* is a named set of Raft groups that run the same state machine. The *cluster version*, of type `Rules`,
+//! determines which features the cluster may use.
 
 mod cluster_choice;
 mod deadline;
@@ -71,8 +68,8 @@ pub fn bootstrap(
     ask(address, request, Deadline::after(timeout))
 }
 
-/// Returns the newest *rules* (cluster version) that a node supports. This works with nodes of every version, because
-/// they all state it in the handshake.
+/// Returns the newest cluster version that a node supports. This works with a node of any age, because the handshake
+/// contains the version.
 ///
 /// # Errors
 /// Fails if the node does not answer or refuses; see [`OperatorError`]. Nothing is changed.
@@ -92,8 +89,8 @@ pub fn status(
     ask(address, request, Deadline::after(timeout))
 }
 
-/// Asks a node for the *effect chain* of its replica of a group. The chain is a hash of the replica's outputs, events
-/// and timer changes, by which replicas can be compared.
+/// Asks a node for the *effect chain* of its replica of `group`. The chain is a running hash of the outputs, events and
+/// timer changes that the replica has produced. Comparing chains shows whether replicas have diverged.
 ///
 /// # Errors
 /// Fails if the node does not answer or refuses; see [`OperatorError`]. Nothing is changed.
@@ -101,7 +98,7 @@ pub fn chain(address: &str, group: GroupId, timeout: Duration) -> Result<Chain, 
     ask(address, &ChainRequest { group }, Deadline::after(timeout))
 }
 
-/// Fetches the cluster map (its nodes, keyspaces and groups) from the first of these nodes that returns it.
+/// Fetches the cluster map, which lists the nodes, keyspaces and groups, from the first of `endpoints` that returns it.
 ///
 /// # Errors
 /// Fails if no node returns the map; see [`OperatorError`]. Nothing is changed.
@@ -109,7 +106,7 @@ pub fn map(endpoints: &[String], timeout: Duration) -> Result<Map, OperatorError
     ask_cluster(endpoints, &MapRequest, Deadline::after(timeout))
 }
 
-/// Lists all keyspaces, as the leader of group 0 (the metadata group) knows them.
+/// Lists all keyspaces, as the leader of the cluster's metadata group knows them.
 ///
 /// # Errors
 /// Fails if the leader is not reached or refuses; see [`OperatorError`]. Nothing is changed.
@@ -120,26 +117,27 @@ pub fn keyspace_list(
     ask_cluster(endpoints, &KeyspaceListRequest, Deadline::after(timeout))
 }
 
-/// Returns the newest version of the state machine `machine` that all nodes have. Use it to create a keyspace for which
-/// the user named no version.
+/// Chooses the version of the state machine `machine` to request for a new keyspace, if the user named no version.
+/// Normally that is the newest version that all nodes support.
 ///
-/// In these cases it returns 1, which leaves the choice to the cluster:
+/// Returns the lowest version, 1, in these cases:
 ///
-/// * The cluster already has a version of the machine in force.
+/// * The cluster has already set a version for the machine's groups.
 /// * A node does not answer, or does not report its versions of the machine.
-/// * The cluster runs under the oldest cluster version.
+/// * The cluster still runs under the first cluster version, `Rules::FIRST`.
+///
+/// Requesting version 1 leaves the choice to the cluster.
 #[must_use]
 pub fn version_of_all(endpoints: &[String], machine: &str, timeout: Duration) -> u32 {
     let versions_timeout = timeout.min(VERSIONS_TIMEOUT_MIN).max(timeout / 4);
     try_version_of_all(endpoints, machine, Deadline::after(versions_timeout)).unwrap_or(1)
 }
 
-/// The nodes get a quarter of the caller's timeout to report their versions, but at least this time. They never get
-/// more than the whole timeout.
+/// The lower limit for the time that `version_of_all` waits for the nodes, which is otherwise a quarter of the caller's
+/// timeout. If the caller's whole timeout is below this limit, the whole timeout is used.
 const VERSIONS_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// Returns the same version as [`version_of_all`], but fails instead of returning 1 if a node does not answer, so that
-/// the caller can retry.
+/// Works like [`version_of_all`], except that a node that does not answer causes an error. The caller can then retry.
 ///
 /// # Errors
 /// Fails if the cluster map cannot be fetched, or if the request to a node fails. Nothing is changed.
@@ -161,7 +159,7 @@ pub fn try_version_of_all(
     Ok(versions.into_iter().min().unwrap_or(1))
 }
 
-/// Asks the leader of group 0 (the metadata group) to create a keyspace.
+/// Asks the leader of the cluster's metadata group to create a keyspace.
 ///
 /// # Errors
 /// Returns `OutcomeUnknown` if the request was sent but not answered. A retry does not create a second keyspace.
@@ -173,8 +171,10 @@ pub fn keyspace_create(
     ask_cluster(endpoints, request, Deadline::after(timeout))
 }
 
-/// Asks the leader of group 0 (the metadata group) to create a keyspace whose keys are spread over its groups. Each key
+/// Asks the leader of the cluster's metadata group to create a keyspace whose keys are spread over its groups. Each key
 /// belongs to a *slot*, and the slots are divided evenly among the groups.
+///
+/// If the servers are too old for this request, the answer is `RulesNeeded`, with the required cluster version.
 ///
 /// # Errors
 /// Returns `OutcomeUnknown` if the request was sent but not answered. A retry does not create a second keyspace.
@@ -194,9 +194,11 @@ pub fn keyspace_create_spread(
     created
 }
 
-/// Asks the leader of group 0 (the metadata group) to delete a keyspace, with its groups and all their data. The
-/// request identifies the keyspace by its name and by the index of the log entry that created it, which
-/// [`KeyspaceList`] reports.
+/// Asks the leader of the cluster's metadata group to delete a keyspace, with its groups and all their data. The
+/// request identifies the keyspace by its name and by the index of the log entry that created it. [`KeyspaceList`]
+/// reports that index.
+///
+/// If the servers are too old for this request, the answer is `RulesNeeded`, with the required cluster version.
 ///
 /// # Errors
 /// Returns `OutcomeUnknown` if the request was sent but not answered. A retry does not delete a later keyspace with the
@@ -213,7 +215,8 @@ pub fn keyspace_delete(
     deleted
 }
 
-/// Fetches the cluster map together with the slots of its keyspaces, which say which group holds a key.
+/// Fetches the cluster map together with the slots of its keyspaces. Each key belongs to a slot, and each slot to a
+/// group. If the servers are too old to know slots, the result is built from the plain cluster map.
 ///
 /// # Errors
 /// Fails if no node returns the map; see [`OperatorError`]. Nothing is changed.
@@ -226,8 +229,8 @@ pub fn slot_map(endpoints: &[String], timeout: Duration) -> Result<SlotMap, Oper
     response
 }
 
-/// Returns whether a request was refused with `BadRequest`, which is how an older server refuses a request that it does
-/// not know.
+/// Returns whether a request failed with the refusal `BadRequest`. A request gets that refusal if the server is too old
+/// to know it.
 fn is_not_understood<T>(response: &Result<T, OperatorError>) -> bool {
     let refusal = response.as_ref().err().and_then(OperatorError::refusal);
     refusal == Some(&Refusal::BadRequest)

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 
-/// Returns all socket addresses of a `host:port`, in the resolver's order. The resolver is not asked for an IP address,
-/// nor for the name that was passed to `set_local_route`.
+/// Returns all socket addresses of a `host:port`, in the resolver's order. The resolver is bypassed if the host is an
+/// IP address, or if `name` was registered with `set_local_route`.
 ///
 /// # Errors
 /// Returns `NameNotResolved` if the resolver fails, finds no address, or does not answer in time.

@@ -1,8 +1,9 @@
-//! Lists the admin requests, and states two facts for each:
+//! Implements the trait `Question` for the admin requests. The trait states these facts about a request:
 //!
 //! * Whether it changes anything. The client needs this to report a lost response correctly: a read has changed
 //!   nothing, but the outcome of a change is unknown.
-//! * The first *rules* (Margay's term for the cluster version) whose servers understand it.
+//! * The first cluster version whose servers understand it. The type of a cluster version is `Rules`.
+//! * Whether it may take effect although the leader answers `NotReady`.
 
 use margay_types::{Ballot, Rules};
 use margay_wire::admin::access::{AccessChange, AccessListRequest, CallersRequest};
@@ -29,7 +30,7 @@ use margay_wire::admin::{
 use margay_wire::admin::{MovesConfirm, RecoverStep, RecoveryAction};
 use margay_wire::admin::{SessionExpire, SessionListRequest};
 
-/// Whether an admin request changes the cluster. If such a request gets no response, its outcome is unknown.
+/// Whether an admin request changes the cluster. If a change gets no response, its outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// The request only reads, or at most creates a reservation that expires by itself.
@@ -38,12 +39,12 @@ pub enum Effect {
     Changes,
 }
 
-/// An admin request that an operator can send to a node.
+/// An admin request, whether it reads or changes the cluster. The trait says how the client must treat the request.
 pub trait Question: Request {
     /// Whether a request of this type may change the cluster.
     const EFFECT: Effect;
-    /// The first rules (cluster version) whose servers know the frame kind of this request. An older server would close
-    /// the connection, so the client does not send the request to it, and reports the refusal `BadRequest` instead.
+    /// The first cluster version whose servers know this type of request. An older server would close the connection.
+    /// The client therefore does not send the request to such a server, and reports the refusal `BadRequest` instead.
     const SINCE: Rules = Rules::FIRST;
 
     /// Returns whether this particular request may change the cluster. For some types that depends on the value: a dry
@@ -52,8 +53,8 @@ pub trait Question: Request {
         Self::EFFECT
     }
 
-    /// Returns whether a leader may start to carry out this request, and yet answer `NotReady` until the change has
-    /// taken effect. For such a request, `NotReady` means that the outcome is unknown.
+    /// Returns whether the refusal `NotReady` leaves the outcome of this request unknown. That is the case if a leader
+    /// may start the change, and answer `NotReady` while the change is in progress.
     fn acts_while_not_ready(&self) -> bool {
         false
     }
@@ -81,8 +82,11 @@ macro_rules! questions {
     };
 }
 
-// Each line gives a request type, the first rules that know it, and its effect. `Changes if` means that the request
-// only reads unless the condition holds. `while not ready if` defines `acts_while_not_ready`.
+// Each line has the form `request type: SINCE, EFFECT`. `SINCE` names a constant of `Rules`, the cluster version that
+// introduced the request. A line can end with one of these conditions:
+//
+// * `if CONDITION`: a request changes something if the condition holds, and otherwise only reads.
+// * `while not ready if CONDITION`: the condition is the result of `acts_while_not_ready`.
 questions! {
     AccessListRequest: ACCESS, Reads;
     AuditRequest: ACCESS, Reads;
@@ -145,6 +149,7 @@ questions! {
     UpgradeRequest: FIRST, Changes if |it| it.raise.is_some();
 }
 
+/// Returns whether a step of a recovery only inspects the state, which the step `Look` does.
 const fn is_read_only(action: RecoveryAction) -> bool {
     matches!(
         action,

@@ -1,8 +1,8 @@
 //! Sends an admin request to one node, or to whichever node of a list can answer it.
 //!
-//! Some nodes of a list may be down, hang, or not be the leader. `ask_cluster` therefore works in rounds. Each round
-//! tries the nodes in turn and follows their redirects to the leader. If a round fails, its most informative error
-//! decides whether another round follows.
+//! Some nodes of a list may be down or hang, and most are not the leader. `ask_cluster` therefore works in rounds. Each
+//! round tries the nodes in turn and follows their redirects to the leader. If the whole round fails, its errors are
+//! ranked by `weight`, and the highest decides whether to start another round.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
@@ -31,8 +31,8 @@ pub fn ask<Q: Question>(
     ask_within(address, question, deadline, deadline)
 }
 
-/// Sends a request to `socket_address`, without retrying. `socket_address` is one of the addresses to which the name
-/// `address` resolves. With TLS, the node's certificate must be valid for that name.
+/// Sends a request to `socket_address`, without retrying. `address` is the node's `host:port` name, which the caller
+/// has already resolved to `socket_address`. With TLS, the node's certificate must be valid for that name.
 ///
 /// # Errors
 /// Fails if the node does not answer or refuses the request. See [`OperatorError`].
@@ -97,14 +97,15 @@ impl Line {
 
 /// Sends a request to a cluster, and returns the response of the first of `endpoints` that can answer it.
 ///
-/// Skips nodes that cannot be reached, hang in the handshake, or belong to no cluster yet. A node that hangs after the
-/// handshake is awaited until the deadline. If a node names the leader, the request is sent to the leader. While the
-/// refusals are transient, for example during an election, all nodes are tried again until the deadline.
+/// * A node is skipped if it cannot be reached, hangs in the handshake, or belongs to no cluster yet.
+/// * A node that hangs after the handshake blocks the call until the deadline.
+/// * If a node names the leader, the request is sent to the leader.
+/// * After a transient refusal, for example during an election, all nodes are tried again until the deadline.
 ///
 /// # Errors
-/// Fails if no node can be reached, the deadline passes, or the cluster refuses the request. The error is that of the
-/// last round of attempts, with one exception: once an attempt has left the outcome of a change unknown, that error is
-/// returned unless a later attempt succeeds.
+/// Fails if no node can be reached, the deadline passes, or the cluster refuses the request. If an attempt has left the
+/// outcome of a change unknown, the error of that attempt is returned. Otherwise the error comes from the last pass
+/// over the nodes.
 pub fn ask_cluster<Q: Question>(
     endpoints: &[String],
     question: &Q,
@@ -132,7 +133,8 @@ pub(super) struct FailedAttempts {
 }
 
 impl FailedAttempts {
-    /// Records a failure. Returns `true` if retrying is pointless.
+    /// Records a failure, and returns whether the caller should stop retrying. Once an outcome is unknown, connection
+    /// errors are retried too, because a later answer would settle the outcome.
     pub(super) fn record_and_is_final(&mut self, effect: Effect, error: &OperatorError) -> bool {
         if effect == Effect::Changes && error.conclusion() == Conclusion::Unknown {
             self.unknown.get_or_insert(error.clone());
@@ -157,8 +159,8 @@ impl FailedAttempts {
     }
 }
 
-/// Tries each node once, until a node answers or the cluster refuses the request for good. If the attempts fail,
-/// returns the most informative error according to `weight`, and the latest among equally informative errors.
+/// Runs one round: tries each node once, and stops early at an answer or at a final refusal (see `is_final_refusal`).
+/// If no node answers, returns the error that `weight` ranks highest. In a tie, the later error wins.
 pub(super) fn ask_each_once<Q: Question>(
     greeter: &mut Greeter<'_>,
     question: &Q,
@@ -199,8 +201,9 @@ fn as_unknown_outcome(error: OperatorError) -> OperatorError {
 
 /// Sends the request on `link`. If the node refuses and names the leader, sends the request to that leader.
 ///
-/// If the attempt at the leader fails with a less informative error, returns the first refusal. For example, an
-/// unreachable leader will soon be replaced, and the first refusal makes the caller retry.
+/// If both attempts fail, returns the error that `weight` ranks higher. For example, if the leader is unreachable, the
+/// first node's refusal is returned. That refusal makes the caller retry, which gives the group time to elect a new
+/// leader.
 fn ask_on<Q: Question>(
     mut link: Link,
     question: &Q,
@@ -242,7 +245,7 @@ fn weight(error: &OperatorError) -> u8 {
         _ if error.conclusion() == Conclusion::Unknown => 4,
         OperatorError::OutcomeUnknown { .. } => 4,
         OperatorError::Refused { refusal, .. } if *refusal != Refusal::NotFormed => 3,
-        // The node exists, but is busy or stopped.
+        // A timeout suggests that the node exists, but is busy or suspended.
         OperatorError::TimedOut { .. } => 2,
         OperatorError::Refused { .. } => 1,
         #[cfg(feature = "tls")]

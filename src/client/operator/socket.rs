@@ -7,11 +7,11 @@ use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-/// The maximum plaintext size of a TLS record, which is used as the size of the read buffer.
+/// The size of the buffer for reading encrypted bytes. It equals the maximum payload of a TLS record.
 const RECORD_BYTES: usize = 16 << 10;
 
-/// A blocking connection to a node that reads and writes the bytes of Margay's protocol, through TLS if the process
-/// uses TLS. Reads and writes obey the timeouts of the underlying [`TcpStream`].
+/// A blocking connection to a node, which is encrypted if the process uses TLS. Reads and writes obey the timeouts of
+/// the underlying [`TcpStream`].
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,
@@ -23,11 +23,14 @@ pub struct Socket {
 
 impl Socket {
     /// Wraps a new connection to the node at `address` (`host:port`), and performs the TLS handshake if the process
-    /// uses TLS. If TLS is optional and the node sends nothing in the handshake, this reconnects without TLS.
+    /// uses TLS.
+    ///
+    /// If TLS is optional and the handshake fails before the node has sent any TLS data, this function reconnects
+    /// without TLS, provided that `deadline` has not passed.
     ///
     /// # Errors
-    /// Fails if the socket fails, or if either side rejects the other in the handshake. A rejection by the node may
-    /// also appear only at the first read.
+    /// Fails if the socket fails, or if either side rejects the other in the handshake. It is also possible that this
+    /// function succeeds, and the first read reports the node's rejection.
     pub fn new(stream: TcpStream, address: &str, deadline: Deadline) -> io::Result<Self> {
         let peer_address = stream.peer_addr()?;
         let channel = Tls::default_of_process().map(|tls| tls.channel(address));
@@ -75,6 +78,8 @@ impl Socket {
         Ok(())
     }
 
+    /// Writes the given bytes, encrypted if the connection uses TLS. Also writes pending TLS handshake messages and
+    /// alerts, so a call with an empty slice flushes those.
     fn send(&mut self, plain: &[u8]) -> io::Result<()> {
         let Some(channel) = &mut self.channel else {
             return self.stream.write_all(plain);

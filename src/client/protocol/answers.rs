@@ -1,28 +1,33 @@
 //! Dispatches the responses of servers, and handles the responses to bind, command, close and keep-alive requests.
 //!
-//! A *bind* request opens a session at the leader of its group, or attaches an open session to a new connection. A
-//! server either answers a request or *refuses* it with a reason. The table shows how a session reacts when one of its
-//! commands is refused. It uses two terms:
+//! A server either answers a request or *refuses* it with a reason. This file uses these terms:
 //!
-//! * The leader accepts a session's commands only in the order of their sequence numbers. A *skip* is a no-op that is
-//!   sent under the number of a command that is given up, so that later commands can proceed.
-//! * A session begins a new *epoch* whenever it rebinds or resends. Most refusals are ignored if they answer a
-//!   transmission of an earlier epoch.
+//! * A *bind* request opens a session at the leader of its Raft group, or attaches an open session to a new connection.
+//!   An *attachment* is the number that identifies the session on that connection.
+//! * A *skip* is a no-op that replaces a command which the client gives up. The leader accepts a session's commands
+//!   only in the order of their sequence numbers, so the skip must use the command's number.
+//! * A session begins a new *epoch* whenever it rebinds or resends. Most refusals are ignored if the request was sent
+//!   in an earlier epoch.
+//! * A *keyed* session serves a single idempotency key. Several clients may share it.
+//! * An *event* is a message that a state machine publishes to a session.
 //!
-//! | refusal of a command | reaction |
+//! The table shows how a session reacts when one of its commands is refused:
+//!
+//! | refusal | reaction |
 //! | --- | --- |
-//! | not the leader, leadership lost | find the leader, attach there, resend all unanswered commands |
+//! | not the leader, leadership lost | bind to the new leader, and resend all unanswered commands |
+//! | unknown attachment | bind again |
 //! | not ready | wait, then resend from this command on |
-//! | overloaded, no space, window full, stopped | wait, then resend fewer at a time (`congestion_window`) |
-//! | no space for a while, and later commands wait | skip the command, because the later ones may free space |
+//! | overloaded, no space, window full, machine stopped | wait, then resend, with fewer commands in flight |
 //! | the next expected number is n | resend from n on |
-//! | too large, bad operation, denied | skip the command, which completes with this refusal |
-//! | no space, denied or the like, for a skip | wait, then resend from the skip on |
+//! | too large, bad operation, denied | send a skip; the command completes with this refusal |
 //! | output gone, skipped, output too large | complete the command with this refusal, whatever its epoch |
-//! | unknown attachment | attach again |
 //! | session unknown, expired, replaced, closed | report the session as lost |
 //!
-//! An overloaded leader also makes the sessions of its group send in turns: see `overload`.
+//! There are two exceptions. If "no space" persists and later commands are waiting, the session sends a skip, because
+//! the later commands may free space. And a refused skip is never skipped in turn: the session waits and resends it.
+//!
+//! The module `overload` throttles all sessions of a group whose leader is overloaded.
 
 use super::Protocol;
 use super::completion::Completion;
@@ -36,8 +41,8 @@ use margay_types::SequenceNumber;
 use margay_wire::client::{self, Answer, Attachment, Response, ResponseHead};
 use margay_wire::{Code, Refusal, WireError};
 
-/// The number of times in a row that a session resends immediately when the leader expects another sequence number.
-/// Further resends are delayed until the session has made progress.
+/// How many times in a row a session may resend immediately after the leader has asked for a different sequence number.
+/// Further resends use a backoff delay, until the session makes progress.
 const IMMEDIATE_RESENDS_MAX: u32 = 3;
 
 /// The delay before a session rebinds after it has reached a deposed leader. A deposed leader learns of its successor
@@ -67,6 +72,8 @@ impl Protocol {
             }
             RequestKind::Listen => self.on_listen_refused(connection, number, response),
             RequestKind::Query => self.on_query_answer(connection, number, response),
+            // A nonzero `sequence` marks a variant: a bind to a replica for reading, or a keep-alive that the leader
+            // confirms through the log.
             RequestKind::Bind if number.sequence > 0 => {
                 self.on_reader_answer(connection, number, response)?
             }
@@ -90,8 +97,8 @@ impl Protocol {
             .key(number.slot, number.generation, GENERATION_MASK)
     }
 
-    /// Records that the leader answered this command although some sessions had not yet received the events that the
-    /// command published. `take_unreceived` reports that to the application.
+    /// Records that the leader answered this command before all recipients had received the command's events. The
+    /// application learns this from `take_unreceived`.
     fn note_unreceived(&mut self, number: RequestNumber) {
         let command = self.session_of(number).and_then(|key| {
             let sequencer = &self.sessions.get(key)?.sequencer;
@@ -111,6 +118,7 @@ impl Protocol {
             return;
         };
         if session.is_keyed() {
+            // A keyed session receives no events, so its answer must not wait for any.
             response.head.events = 0;
         }
         let Some(sequence) = session
@@ -129,15 +137,15 @@ impl Protocol {
             }
             Answer::Refused(refusal) => {
                 self.refused_count += 1;
-                // `NotReady` does not prove that the command was rejected. It can also mean that the command was
-                // applied, and only its output had to wait.
+                // `NotReady` does not prove that the command was rejected. The command may have been applied, and its
+                // output may just not be ready yet.
                 let is_not_taken =
                     refusal.is_known_not_applied() && refusal.code() != Code::NotReady;
                 if is_not_taken || refusal.ends_session() {
                     session.sequencer.on_not_taken(sequence);
                 }
-                // A refusal that decides the command's outcome is final, whatever the epoch. Any other refusal counts
-                // only if it answers the latest transmission of the command.
+                // A refusal that decides the command's outcome is final, whatever the epoch. Any other refusal is
+                // ignored unless it belongs to the latest transmission of the command.
                 let is_decided = Reaction::for_refusal(&refusal) == Reaction::Complete;
                 if is_decided {
                     session
@@ -152,8 +160,8 @@ impl Protocol {
         self.send_held_back(key);
     }
 
-    /// Sends the session's unsent commands. They may have been held back by the congestion window (the limit on the
-    /// session's unanswered commands), in which each answer makes space.
+    /// Sends the session's unsent commands, if it has any. The congestion window limits a session's unanswered
+    /// commands, so an answer may allow another command to be sent.
     pub(super) fn send_held_back(&mut self, key: SessionKey) {
         let session = self.sessions.get(key);
         if session.is_some_and(|session| session.sequencer.has_unsent()) {
@@ -161,6 +169,8 @@ impl Protocol {
         }
     }
 
+    /// Handles the output of an applied command. Completes the command at once, unless an earlier command or event must
+    /// be delivered first. In that case the output is stored.
     fn on_applied(
         &mut self,
         key: SessionKey,
@@ -184,8 +194,8 @@ impl Protocol {
         self.complete_due(key);
     }
 
-    /// Delivers the session's answers and events that no longer wait for an earlier command or event. Then sends the
-    /// close request if the session is closing and has no commands left.
+    /// Delivers the session's answers and events whose predecessors have all been delivered. Then sends the close
+    /// request if the session is closing and has no commands left.
     pub(super) fn complete_due(&mut self, key: SessionKey) {
         self.deliver(key, StreamState::Open);
         let Some(session) = self.sessions.get(key) else {
@@ -201,8 +211,8 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        // `obstacle` is the refusal that is reported as the reason for the delay. Keep `StoppedMachine` there, because
-        // it explains more than a later "not the leader" from another node.
+        // `obstacle` is shown to the application as the reason for the delay. Do not overwrite `StoppedMachine` with a
+        // later "not the leader" from another node, which explains less.
         let is_stopped = session.obstacle == Some(Refusal::StoppedMachine);
         if !is_stopped || refusal.leader_hint().is_none() {
             session.obstacle = Some(refusal);
@@ -249,17 +259,18 @@ impl Protocol {
         }
     }
 
-    /// Handles the refusal `NextIs`: the leader expects sequence number `next`, so it lacks the commands from `next`
-    /// on.
+    /// Handles the refusal `NextIs`, by which the leader asks the session to continue at sequence number `next`.
     fn on_expected_sequence(&mut self, key: SessionKey, next: SequenceNumber) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         if next < session.sequencer.acknowledged_below() {
-            // The node lacks commands that have already completed, so it is a deposed leader that has not noticed yet.
+            // The node asks for a command that has already completed. So it must be a deposed leader that still
+            // believes it leads.
             self.unbind_and_retry(key, STALE_LEADER_PAUSE_NS);
             return;
         }
+        // The leader expects a number that this client has not reached, so the two disagree about the session.
         if next > session.sequencer.next() {
             self.end_session(key, Refusal::UnknownSession);
             return;
@@ -274,8 +285,8 @@ impl Protocol {
         }
     }
 
-    /// Gives up a command with `refusal`, and sends a skip under its sequence number. A session that was opened for an
-    /// idempotency key sends no skip. The client detaches from that session instead.
+    /// Gives up a command with `refusal`, and sends a skip under its sequence number. A keyed session sends no skip.
+    /// The client detaches from that session instead.
     pub(super) fn skip(&mut self, key: SessionKey, sequence: SequenceNumber, refusal: Refusal) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -287,16 +298,16 @@ impl Protocol {
             return self.leave_keyed(key, refusal);
         }
         session.sequencer.skip(identity.session, sequence, refusal);
-        // An unbound session resends all its commands once it is bound. A new epoch before that would invalidate the
-        // answer to its bind request.
+        // Transmit only if the session is bound. Otherwise a bind request may be in flight, and a new epoch would make
+        // its answer stale. The skip is sent anyway once the session is bound.
         if matches!(session.binding, Binding::Bound(..)) {
             session.begin_epoch();
             self.transmit(key);
         }
     }
 
-    /// Handles a refusal that any request of a session can get. The session either ends, or rebinds immediately or
-    /// after a delay.
+    /// Handles a refusal that concerns the whole session rather than one request. Ends the session if the refusal says
+    /// that it no longer exists. Otherwise the session binds again, possibly after a delay.
     pub(super) fn on_session_refused(&mut self, key: SessionKey, refusal: Refusal) {
         let Some(session) = self.sessions.get(key) else {
             return;
@@ -344,7 +355,8 @@ impl Protocol {
         };
         let attached = client::attached(output)?;
         if attached.next < session.sequencer.acknowledged_below() {
-            // The node lacks commands that have already completed, so it is a deposed leader that has not noticed yet.
+            // The node expects a command that has already completed. So it must be a deposed leader that still believes
+            // it leads.
             self.unbind_and_retry(key, STALE_LEADER_PAUSE_NS);
             return Ok(());
         }
@@ -362,8 +374,8 @@ impl Protocol {
         if is_new {
             self.note_recovery(group, attached.incarnation);
         }
-        // The leader must expect a sequence number that this client has in flight or would use next. The exception is a
-        // session for an idempotency key, because another client may already have sent that session's command.
+        // The leader must expect a sequence number that this client has in flight or would use next. A keyed session is
+        // exempt, because another client may already have sent its command.
         if !known.contains(&attached.next) && !is_keyed {
             self.end_session(key, Refusal::UnknownSession);
             return Ok(());
@@ -381,16 +393,18 @@ impl Protocol {
         Ok(())
     }
 
-    /// Handles a refused bind request. `TooManySessions` ends only a session that was never opened. An open session
-    /// retries, because it may have commands in flight.
+    /// Handles a refused bind request, by ending the session or retrying.
+    ///
+    /// `TooManySessions` ends only a session that was never opened. An open session retries, because it may have
+    /// commands in flight.
     fn on_bind_refused(&mut self, key: SessionKey, refusal: Refusal) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         let is_open = session.identity.is_some();
         if !is_open && refusal.ends_session() && !session.is_keyed() {
-            // An earlier request opened the session, but its answer was lost, and the session has ended since. It never
-            // had a command, so the client can simply open a new session.
+            // An earlier bind request did open the session, but the client missed the answer, and the session has ended
+            // since. No command was sent in it, so the client can simply open a new session.
             session.attempt += 1;
             self.unbind_and_retry(key, 0);
             return;
@@ -432,6 +446,8 @@ impl Protocol {
         }
     }
 
+    /// Handles the answer to a keep-alive, which lists the sessions that the server no longer serves on this
+    /// connection. Each entry except `NotReady` is treated as a refusal of that session.
     fn on_keep_alive_answer(
         &mut self,
         connection: ConnectionId,
@@ -461,7 +477,8 @@ impl Protocol {
         Ok(())
     }
 
-    /// Returns the session that has the number `attachment` on this connection.
+    /// Returns the session that `attachment` identifies on this connection, whether it is attached for commands or only
+    /// for reading.
     pub(super) fn session_at(
         &self,
         connection: ConnectionId,

@@ -1,17 +1,20 @@
-//! Binds sessions to the leader of their group, sends their commands, and ends them.
+//! Binds sessions to the leader of their Raft group, sends their commands, and ends them.
 //!
 //! A session outlives its connections, but it can send commands only while it is *bound* to a connection to the leader.
 //! To bind, a session takes three steps:
 //!
-//! * It finds the leader in the *map*, the client's copy of the cluster's nodes and groups.
-//! * It waits until the *link* to the leader's shard is connected. A link is the state that the client reuses for each
-//!   connection to one destination.
-//! * It sends a request that opens the session, or attaches the open session to this connection.
+//! 1. It finds the leader in the *map*, the client's copy of the cluster's nodes and groups.
+//! 2. It waits until it has a connection to the leader's *shard*, the core that runs the group.
+//! 3. It sends a *bind request*, which opens the session, or attaches the open session to this connection.
 //!
 //! The session binds again when the leader changes or the connection breaks, and then resends all unanswered commands.
-//!
 //! Each bind request and each resend begins a new *epoch* of the session. Requests carry the epoch, so that stale
 //! responses can be ignored.
+//!
+//! A *link* holds the connection to one destination, and persists across reconnects. The client can have several
+//! parallel links to a shard, called *lanes*.
+//!
+//! A session's `identity` holds the id that the group has assigned. It is `None` until the session is opened.
 
 use super::completion::{Completion, Outcome};
 use super::request_number::{RequestKind, RequestNumber};
@@ -26,12 +29,13 @@ use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber, ShardId, Term}
 use margay_wire::Refusal;
 use margay_wire::client::{Attach, Attached, Close, Command};
 
-/// The number of consecutive redirects that a session follows immediately. Further redirects are followed after a
-/// delay.
+/// How many times in a row a session may bind again without a delay, for example to follow a redirect. Further attempts
+/// use a backoff delay.
 const IMMEDIATE_REDIRECTS_MAX: u32 = 2;
 
-/// When a binding or a connection fails after it has lasted this long, its backoff is reset. Without this minimum, a
-/// connection that breaks on first use would be retried without growing delays.
+/// How long a connection or a session's binding must last to count as stable. When a stable one fails, its backoff is
+/// reset. Resetting after every success would be wrong: a connection that breaks on first use would be retried without
+/// growing delays.
 pub(super) const STABLE_AFTER_NS: u64 = 1_000_000_000;
 
 /// The shortest interval between keep-alives, however short the configured timeouts are.
@@ -81,13 +85,14 @@ impl Protocol {
     }
 
     fn ask_to_bind(&mut self, key: SessionKey, connection: ConnectionId) {
+        // `Rules::TRUST` is the protocol version that idempotency keys require.
         let knows_keys = self.supports(connection, Rules::TRUST);
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         if session.is_keyed() && !knows_keys {
-            // A node of an older version would replace the session if a different command arrived with the same
-            // idempotency key.
+            // This session serves an idempotency key, which needs a newer node. An older node would replace the session
+            // if a different command arrived with the same key.
             return self.end_session(key, Refusal::BadRequest);
         }
         session.begin_epoch();
@@ -114,8 +119,10 @@ impl Protocol {
         });
     }
 
-    /// Unbinds a session and looks for its leader again. The first few redirects are followed immediately, if
-    /// `least_ns` is zero and there is a map. Otherwise the session backs off for at least `least_ns`.
+    /// Unbinds a session, and binds it again, either immediately or after a backoff delay of at least `least_ns`.
+    ///
+    /// The retry is immediate if `least_ns` is zero, the client has a map, and the session has not exceeded
+    /// `IMMEDIATE_REDIRECTS_MAX`.
     pub(super) fn unbind_and_retry(&mut self, key: SessionKey, least_ns: u64) {
         let bounds = self.retry_bounds();
         let Some(session) = self.sessions.get_mut(key) else {
@@ -131,8 +138,8 @@ impl Protocol {
         }
         session.binding = Binding::Unbound;
         session.begin_epoch();
-        // All unanswered commands are resent once the session is bound. Until then they count as unsent, so refusals of
-        // their earlier transmissions are ignored.
+        // Mark all unanswered commands as unsent. They are resent once the session is bound, and refusals of their
+        // earlier transmissions are ignored.
         session.sequencer.rewind_all();
         session.redirects += 1;
         if session.redirects <= IMMEDIATE_REDIRECTS_MAX
@@ -149,21 +156,22 @@ impl Protocol {
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));
         // If no leader is found for a long time, the map may be outdated. For example, the leader may be a new member
-        // that the map does not list yet.
+        // that the map does not list yet. To limit the load, request the map only after 4, 8, 16 ... attempts.
         if session.redirects > IMMEDIATE_REDIRECTS_MAX && session.redirects.is_power_of_two() {
             self.want_map();
         }
     }
 
-    /// Resends all unanswered commands of a bound session. If the client uses several connections per shard, the
-    /// session first moves to the next connection.
+    /// Resends all unanswered commands of a bound session. If the client has several lanes, the session first moves to
+    /// the next lane.
     pub(super) fn resend_in_flight(&mut self, key: SessionKey) {
         let has_one_lane = self.options.connections_per_shard <= 1;
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         if !matches!(session.binding, Binding::Bound(..)) {
-            // Binding resends all commands anyway, and a new epoch would invalidate the answer to the bind request.
+            // The session resends all commands anyway once it is bound. A new epoch now would make the answer to its
+            // bind request stale.
             return;
         }
         if has_one_lane {
@@ -177,9 +185,11 @@ impl Protocol {
         }
     }
 
-    /// Records the leader that the node `asked` has named, and requests a new map if that leader's address is unknown.
-    /// If the client cannot reach that leader, an election may soon replace it, so the client asks the other members
-    /// instead of waiting.
+    /// Handles a leader hint that came from the node `asked`. Records the hinted leader, and requests a new map if its
+    /// address is unknown.
+    ///
+    /// If a link to the hinted leader is backing off after a failure, an election may soon replace that leader. The
+    /// client then asks the other members instead of waiting.
     pub(super) fn follow_hint(
         &mut self,
         group: GroupId,
@@ -196,19 +206,19 @@ impl Protocol {
         }
     }
 
-    /// Called when the node `asked` has no replica of the group, either not yet or no longer. Moves on to another
+    /// Called when the node `asked` has answered that it has no replica of the group. Makes the client try another
     /// member, and requests a new map.
     pub(super) fn on_group_absent(&mut self, group: GroupId, asked: Option<NodeId>) {
         self.router.on_hint(group, None, Term::default(), asked);
         self.want_map();
     }
 
+    /// Returns whether some link to the group's shard on `node` is waiting out its backoff delay.
     fn is_backing_off(&self, node: NodeId, group: GroupId) -> bool {
         self.has_link(node, group, |link| link.is_failing(self.now_ns))
     }
 
-    /// Returns whether some link to the group's shard on this node is not ready, and has failed since its backoff was
-    /// last reset.
+    /// Returns whether some link to the group's shard on `node` has failed, and has not become ready again.
     pub(super) fn has_failed(&self, node: NodeId, group: GroupId) -> bool {
         self.has_link(node, group, |link| {
             !link.is_ready() && link.backoff.failures() > 0
@@ -257,8 +267,11 @@ impl Protocol {
         }
     }
 
-    /// Sends the unsent commands of a bound session in order, as far as its congestion window allows. Also sends the
-    /// close request if the session is closing and has no commands left. Returns the number of requests sent.
+    /// Sends the unsent commands of a bound session in order, as far as its congestion window (the limit on unanswered
+    /// commands) allows. Also sends the close request if the session is closing and has no commands left. Returns the
+    /// number of requests sent.
+    ///
+    /// Unlike `transmit`, this does not wait for the session's turn at an overloaded leader.
     pub(super) fn transmit_now(&mut self, key: SessionKey) -> u32 {
         let Some(session) = self.sessions.get_mut(key) else {
             return 0;
@@ -309,8 +322,8 @@ impl Protocol {
         sent
     }
 
-    /// Removes a session that the application closed before it was opened, unless a request to open it is in flight.
-    /// Such a session needs no close request.
+    /// Removes a session that the application has closed before the group opened it. No close request is needed then.
+    /// Does nothing while a bind request is in flight, because that request may still open the session.
     fn close_unopened(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;
@@ -322,8 +335,8 @@ impl Protocol {
         }
     }
 
-    /// Called when the leader has accepted the bind request. Starts the session's keep-alives, events and renewals on
-    /// this connection, and sends its unanswered commands and its queries.
+    /// Called when the leader has accepted the bind request. Starts the session's keep-alives, event subscription and
+    /// periodic renewals on this connection. Then sends its unanswered commands and its queries.
     pub(super) fn become_bound(
         &mut self,
         key: SessionKey,
@@ -336,6 +349,8 @@ impl Protocol {
         };
         session.binding = Binding::Bound(connection, attachment);
         session.bound_ns = self.now_ns;
+        // A session subscribes to events whenever it binds, so a count of zero indicates its first binding. The
+        // session of an idempotency key is an exception: it never subscribes, so its count stays zero.
         let is_new = session.listen_count == 0;
         session.sequencer.rewind_all();
         session
@@ -356,7 +371,7 @@ impl Protocol {
     }
 
     /// Removes a session that was closed, lost or never opened, and completes its commands and queries. A command that
-    /// may have been applied completes as `Unknown`, and the other commands as refused.
+    /// may have been applied completes as `Unknown`. The other commands complete as refused with `refusal`.
     pub(super) fn end_session(&mut self, key: SessionKey, refusal: Refusal) {
         self.deliver(key, StreamState::Ended);
         let Some(mut session) = self.sessions.remove(key) else {
@@ -401,8 +416,8 @@ impl Protocol {
         self.fail_queries_of(key, refusal);
     }
 
-    /// Returns the interval between keep-alives: a quarter of the session timeout, or less if that is needed to notice
-    /// a silent connection in time.
+    /// Returns the interval between keep-alives: a quarter of the session timeout or half of the response timeout
+    /// (`silence_ns`), whichever is shorter, but at least `KEEP_ALIVE_NS_MIN`.
     pub(super) fn keep_alive_interval_ns(&self) -> u64 {
         let quarter_ns = u64::from(self.options.session_timeout_ms) * 1_000_000 / 4;
         quarter_ns
@@ -410,7 +425,7 @@ impl Protocol {
             .max(KEEP_ALIVE_NS_MIN)
     }
 
-    /// Resumes the sessions and queries that were waiting for a map.
+    /// Called when a map has arrived. Resumes the sessions and queries that were waiting for a map.
     pub(super) fn on_map(&mut self) {
         let unbound: Vec<_> = self
             .sessions

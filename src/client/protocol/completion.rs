@@ -1,8 +1,8 @@
-//! Defines the completions that a client reports to its application, and queues them in the order in which they
-//! occurred.
+//! Defines the *completions*, the notifications that a client gives its application, and queues them in the order in
+//! which they occurred.
 //!
-//! The bytes of outputs and events are copied into one shared buffer, which is reused once the application has taken
-//! all queued completions.
+//! Some completions carry bytes, such as the output of a command. These bytes are copied into one shared buffer, which
+//! is reused once the application has taken all queued completions.
 
 use crate::protocol::keys::{QueryKey, SessionKey};
 use margay_types::{Index, SequenceNumber, SessionId};
@@ -11,17 +11,17 @@ use std::collections::VecDeque;
 
 /// The outcome of a command or a query.
 ///
-/// For a command without a session, the outcome describes only the last attempt to send it. An earlier attempt may have
-/// been applied too.
+/// A command that is sent without a session is not protected against duplicates. Its outcome describes only the last
+/// attempt to send it, so an earlier attempt may have been applied even if the outcome is `Refused`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome<'a> {
-    /// The command was applied once, or the query was answered, with this output.
+    /// The command was applied, or the query was answered. The slice holds the output.
     Done(&'a [u8]),
     /// The request was not applied, and never will be.
     Refused(Refusal),
-    /// The command was applied, but its output is not available.
+    /// The command was applied, but its output is not available. The `Refusal` says why.
     NoOutput(Refusal),
-    /// The session was lost after the command was sent. The command may or may not have been applied.
+    /// The session ended after the command was sent. The command may or may not have been applied.
     Unknown,
 }
 
@@ -53,7 +53,7 @@ pub enum Completion<'a> {
         /// What happened to the command, with its output if there is one.
         outcome: Outcome<'a>,
     },
-    /// The deadline of a command has passed. The command is still in flight, and will complete later.
+    /// The deadline of a command has passed. The command is still in flight, and a `Command` completion will follow.
     Pending {
         /// The session of the command.
         session: SessionKey,
@@ -62,7 +62,7 @@ pub enum Completion<'a> {
     },
     /// A query was answered, or was refused and will not be retried.
     Query {
-        /// The query that was answered.
+        /// The query that has completed.
         query: QueryKey,
         /// The log index of the state on which the query ran.
         index: Index,
@@ -74,9 +74,11 @@ pub enum Completion<'a> {
         /// The query that was abandoned.
         query: QueryKey,
     },
-    /// An event that the state machine published to the session. Events are delivered in order with the session's
-    /// answers, and are numbered from 1. A gap in the numbers means that events were lost, because the client fell too
-    /// far behind.
+    /// An *event*: a message that the state machine has published to the session. Events and the results of the
+    /// session's commands and queries are delivered in log order.
+    ///
+    /// Events are numbered from 1. A gap in the numbers means that events were lost, because the client fell too far
+    /// behind.
     Event {
         /// The session of the event.
         session: SessionKey,
@@ -87,8 +89,10 @@ pub enum Completion<'a> {
         /// The event, as the state machine encoded it.
         payload: &'a [u8],
     },
-    /// The session is lost, and its `SessionKey` is no longer valid. Its commands have completed before this
-    /// notification: as `Unknown` if they may have been applied, and otherwise as refused with the same `refusal`.
+    /// The session is lost, and its `SessionKey` is no longer valid.
+    ///
+    /// Each unfinished command of the session has already received a `Command` completion. Its outcome is `Unknown` if
+    /// the command may have been applied, and otherwise `Refused` with the same `refusal`.
     Lost {
         /// The session that was lost.
         session: SessionKey,
@@ -102,9 +106,8 @@ pub enum Completion<'a> {
     },
 }
 
-/// A queued completion. `Inline` is a completion without bytes. The other variants refer to bytes in
-/// `Completions::buffer`: the output of a command (`Output`), the output of a query (`Answer`), or the payload of an
-/// event.
+/// A queued completion. `Inline` holds a completion that carries no bytes. In the other variants, `bytes` locates the
+/// output or the event's payload in `Completions::buffer`.
 #[derive(Clone, Copy, Debug)]
 enum Record {
     Inline(Completion<'static>),

@@ -1,16 +1,17 @@
 //! Keeps the client connected to a cluster whose nodes change.
 //!
-//! The client learns the nodes from the *map*, its copy of the cluster's nodes and groups. If all nodes that it knows
-//! were replaced before it read the map again, it could lose the cluster. So the client stays connected to two nodes,
-//! and requests the map when it loses a connection. When one of the two nodes leaves, the other reports the nodes that
-//! have joined meanwhile.
+//! The client learns the nodes from the *map*, its copy of the cluster's nodes and groups. If all nodes in that copy
+//! were replaced, the client could no longer find the cluster. So it stays connected to two nodes, and requests a new
+//! map when it loses a connection. If one of the two nodes leaves, the other can still supply the map.
 //!
-//! Apart from that, the map is refreshed only rarely. It may be large, and reading it wakes group 0, the Raft group
-//! that holds the cluster's metadata. A map is *unconfirmed* if the node that sent it had no contact with a quorum of
-//! group 0.
+//! Otherwise the map is refreshed only rarely. It may be large, and reading it wakes the *metadata group*, the Raft
+//! group that stores it.
 //!
-//! A *link* is the state that the client reuses for each connection to one destination. An *endpoint* is an address
-//! that the user gave.
+//! This file also uses these terms:
+//!
+//! * A map is *unconfirmed* if the node that sent it had no contact with a quorum of the metadata group.
+//! * A *link* holds the connection to one destination, and persists across reconnects.
+//! * An *endpoint* is a node address that the user gave.
 
 use super::Protocol;
 use crate::protocol::keys::ConnectionId;
@@ -22,17 +23,18 @@ use margay_wire::Refusal;
 use margay_wire::admin::MapNode;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of nodes to which a client stays connected.
+/// The number of nodes to which a client tries to stay connected.
 const CONTACTS_MIN: usize = 2;
 
-/// The interval at which the connections and the age of the map are checked. Connections for `CONTACTS_MIN` are made
-/// only by these checks, so a short-lived client is spared them.
+/// The interval at which the client checks its number of connected nodes and the age of its map. A client that exits
+/// before the first check never dials a node merely to reach `CONTACTS_MIN`.
 pub(super) const CHECK_INTERVAL_NS: u64 = 1_000_000_000;
 
 /// The age at which the map is requested again.
 const MAP_AGE_NS_MAX: u64 = 30_000_000_000;
 
-/// The age at which the map is requested again if it may be outdated. This applies in three cases:
+/// The shorter limit on the age of the map, which applies if the map is suspected to be outdated. That is so in each of
+/// these cases:
 ///
 /// * The client is connected to fewer than `CONTACTS_MIN` nodes.
 /// * The map is unconfirmed.
@@ -40,7 +42,8 @@ const MAP_AGE_NS_MAX: u64 = 30_000_000_000;
 const DOUBTED_MAP_AGE_NS_MAX: u64 = 3_000_000_000;
 
 impl Protocol {
-    /// Returns which nodes the client has failed to reach, and whether its map of the cluster is unconfirmed.
+    /// Reports the state of the client's contact with the cluster: which nodes it has failed to reach, and whether its
+    /// map is unconfirmed. An unconfirmed map came from a node without contact with a quorum of the metadata group.
     #[must_use]
     pub fn contact(&self) -> Contact {
         let connected = self.nodes_with(Link::is_ready);
@@ -65,15 +68,15 @@ impl Protocol {
         }
     }
 
-    /// Returns a refusal if the addresses that the user gave no longer lead to the client's cluster. They may belong to
-    /// another cluster, or to no cluster.
+    /// Detects that the endpoints (the addresses that the user gave) no longer lead to the client's cluster. For
+    /// example, another cluster may have taken over the addresses.
     ///
-    /// The result is the refusal from the last of these addresses. It is `None` unless all of the following holds:
+    /// Returns the refusal from the last endpoint if all of the following holds, and otherwise `None`:
     ///
     /// * No connection is ready.
-    /// * Each address has refused the client. A silent address does not count, because the cluster may still be there.
-    /// * If a node of the cluster is known to have left one of the addresses, all nodes of the cluster's map have
-    ///   refused too.
+    /// * Each endpoint has refused the client. Silence does not count, because the cluster may still be there.
+    /// * The cluster has not merely moved. This is checked only if a node is known to have left an endpoint. In that
+    ///   case, all nodes in the map must have refused the client too.
     #[must_use]
     pub fn stranger(&self) -> Option<Refusal> {
         if self.is_connected() {
@@ -92,6 +95,7 @@ impl Protocol {
         refusals.reduce(Option::and).flatten()
     }
 
+    /// Runs the periodic check. Dials another node if too few are connected, and requests the map if it is too old.
     pub(super) fn on_contacts_timer(&mut self) {
         self.timers
             .insert((self.now_ns + CHECK_INTERVAL_NS, Timer::Contacts));
@@ -108,8 +112,8 @@ impl Protocol {
         }
     }
 
-    /// Requests the map unless it is recent. Called when a session finds no member to read from, because a newer map
-    /// may list a new member.
+    /// Requests the map unless it is recent. Called when a session finds no replica to read from, because a newer map
+    /// may list a new replica.
     pub(super) fn refresh_stale_members(&mut self) {
         if self.now_ns - self.maps.received_ns >= DOUBTED_MAP_AGE_NS_MAX {
             self.want_map();
@@ -143,16 +147,18 @@ impl Protocol {
         nodes.find(|node| link.leads_to(node)).map(|it| it.node)
     }
 
-    /// Resets the links to the nodes that differ between `known` (the nodes of the previous map) and the current map.
+    /// Resets the links to each node that has changed since the previous map. `known` lists the nodes of that previous
+    /// map.
     ///
-    /// A node that was removed or replaced may still be running without knowing any leader, so the client disconnects
-    /// from it. A node that only has a new address keeps its ready connections.
+    /// The client disconnects from a node that was removed or replaced, because such a node may keep running without
+    /// knowing any leader. If a node only has a new address, its ready connections are kept.
     pub(super) fn on_nodes_changed(&mut self, known: &[MapNode]) {
         for old in known {
             let new = self.router.map().and_then(|map| map.node(old.node));
             if new == Some(old) {
                 continue;
             }
+            // `incarnation` identifies the data directory of a node, so it changes when the node is replaced.
             let is_same = new.is_some_and(|new| new.incarnation == old.incarnation);
             let links = (0..).zip(&self.links);
             let links = links.filter(|(_, it)| it.leads_to(old) && !(is_same && it.is_ready()));
@@ -162,8 +168,8 @@ impl Protocol {
         }
     }
 
-    /// Closes the connection of a link, and makes the sessions that waited for the link look for their leader again.
-    /// Also forgets the link's failures, because its node has moved, or was replaced or removed.
+    /// Resets a link whose node has moved, or was replaced or removed. Closes the link's connection, and forgets its
+    /// failures. The sessions that waited for the link look for their leader again.
     fn reset_link(&mut self, number: u32) {
         let generation = self.links[number as usize].generation;
         let connection = ConnectionId {

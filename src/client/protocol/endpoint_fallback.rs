@@ -1,16 +1,12 @@
 //! Reaches a node through an *endpoint* (an address that the user gave) if the client cannot reach the node's own
 //! address.
 //!
-//! A node's own address comes from the cluster's map of nodes. It may be unreachable for the client, for example if the
-//! node is behind a forwarded port. The client then alternates between the two kinds of address:
+//! A node's *own address* is the one in the cluster's map of nodes. It may be unreachable for the client, for example
+//! if the node is behind a forwarded port. If a dial of the own address fails or is slow, the client dials an endpoint
+//! at which the node has answered before. If that dial fails, it returns to the own address.
 //!
-//! ```text
-//!   the node's own address ──the dial fails, or is slow──> the endpoint at which the node has answered
-//!             ^───────────────────the dial fails─────────────────┘
-//! ```
-//!
-//! The node's own address is tried first, because an endpoint may be a proxy that adds latency. It is harmless if the
-//! endpoint leads to another node next time, because the client's first message identifies the node that must answer.
+//! The own address is tried first, because an endpoint may be a proxy that adds latency. A proxy may also pick a
+//! different node next time. That is harmless, because the client's handshake names the node that must answer.
 
 use super::Protocol;
 use crate::protocol::keys::ConnectionId;
@@ -22,8 +18,10 @@ use margay_types::NodeId;
 const SLOW_DIAL_NS: u64 = 250_000_000;
 
 impl Protocol {
-    /// Returns the address to dial for `target`, and the kind of that address. Falls back to the node's own address if
-    /// no endpoint is known to lead to the node. Returns `None` if the map lacks the node.
+    /// Returns the address to dial for `target`, and the kind of that address.
+    ///
+    /// For a node, this is an address of the kind `wanted`. If an endpoint is wanted but none is known to lead to the
+    /// node, the node's own address is returned. Returns `None` if the map lacks the node.
     pub(super) fn address_for(
         &self,
         target: Target,
@@ -54,15 +52,15 @@ impl Protocol {
         found.map(|link| &link.address)
     }
 
-    /// Returns the positions of the endpoints that are not the address of any node in the map.
+    /// Returns the indexes in `endpoints` of the endpoints that are not the address of any node in the map.
     fn unmapped_endpoints(&self) -> Vec<usize> {
         let nodes = self.router.nodes();
         let is_unmapped = |at: &usize| nodes.iter().all(|it| it.address != self.endpoints[*at]);
         (0..self.endpoints.len()).filter(is_unmapped).collect()
     }
 
-    /// Dials endpoints to learn which nodes they lead to. Leaves out an endpoint if the map lists its address, or if
-    /// its node is already known.
+    /// Dials endpoints to learn which nodes they lead to. Skips an endpoint if the map lists its address, or if the
+    /// node behind it is already known.
     pub(super) fn explore_endpoints(&mut self) {
         for position in self.unmapped_endpoints() {
             let number = self.link_to(Target::Endpoint(position));
@@ -72,8 +70,8 @@ impl Protocol {
         }
     }
 
-    /// Sets a timer for a dial of a node's own address, if some endpoint might be another route to the node. The timer
-    /// lets the client try that route before the dial times out.
+    /// Starts the timer that detects a slow dial of a node's own address, so that an endpoint can be tried before the
+    /// dial times out. Does nothing if the map lists all endpoints, because there is then no alternative address.
     pub(super) fn watch_dial(&mut self, connection: ConnectionId) {
         if !self.unmapped_endpoints().is_empty() {
             let due_ns = self.now_ns + SLOW_DIAL_NS;
@@ -81,6 +79,8 @@ impl Protocol {
         }
     }
 
+    /// Handles a dial that is still pending after `SLOW_DIAL_NS`. If an endpoint is known to lead to the node, aborts
+    /// the dial, so that the next dial uses the endpoint. Otherwise looks for such an endpoint, and checks again later.
     pub(super) fn on_slow_dial_timer(&mut self, connection: ConnectionId) {
         let state = self.link(connection).map(|link| link.state);
         let (Some(LinkState::Dialing), Some(node)) = (state, self.node_of(connection)) else {

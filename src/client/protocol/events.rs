@@ -1,25 +1,31 @@
-//! Receives the events of sessions, acknowledges them, and delivers them in order with the sessions' answers.
+//! Receives the events of sessions, acknowledges them, and delivers them in order with the answers to the sessions'
+//! commands and queries.
 //!
 //! An *event* is a message from a state machine to a session. Events and answers can arrive out of order, for example
-//! from different replicas. For each log index, the application must see them in this order:
+//! from different replicas. For each log entry, the application must see them in this order:
 //!
-//! ```text
-//!   events of timers │ the answer to the command │ the command's events │ answers to queries
-//! ```
+//! 1. The events that the state machine's timers have published.
+//! 2. The answer to the entry's command.
+//! 3. The events that the command has published.
+//! 4. The answers to queries that ran on the resulting state.
 //!
 //! Two rules establish that order:
 //!
-//! * Each answer carries the number of the last event that precedes it, and is held until that event is delivered.
-//! * An event may belong after the answer to a command that was in flight when the event arrived. So the event is held
-//!   until those commands have completed, or until an answer shows that the event comes first.
+//! * Each answer carries the number of the last event that precedes it. The answer is held until that event is
+//!   delivered.
+//! * An event is held until the commands that were in flight at its arrival have completed, because one of them may
+//!   have published it. It is released earlier if an answer shows that the event comes first.
 //!
-//! A held event is nevertheless acknowledged as soon as it arrives. A server can delay the answer to a command until
-//! the command's events are acknowledged, so the event and the answer would otherwise wait for each other.
+//! Even a held event is acknowledged as soon as it arrives. Waiting could deadlock: a server can delay the answer to a
+//! command until the command's events are acknowledged.
 //!
-//! A session receives events either from the leader or from another replica, its *read replica*. A `Listen` frame
-//! subscribes to events, and also acknowledges those that have arrived. A session numbers its subscriptions
-//! (`listen_count`, sent in the field `binding`), and events are sent through the subscription with the greatest
-//! number.
+//! A session receives events either from the leader or from another replica, its *read replica* (`reader` in the code).
+//! Two frames control the events:
+//!
+//! * `Listen` subscribes to events, and acknowledges those that have arrived. It carries a subscription number
+//!   (`listen_count`), and the subscription with the greatest number gets the events.
+//! * `Receipt` is a `Listen` for the leader with two additions: the node that should send the events, and the last log
+//!   index whose events were lost.
 
 use super::Protocol;
 use crate::protocol::completion::{Completion, Outcome};
@@ -50,14 +56,16 @@ enum NextDelivery {
 }
 
 impl Protocol {
-    /// Returns `true` if a completed command of [`Self::submit_linearizable`] was answered before all sessions had
-    /// received its events. Call this once for each such command, because the call removes the record.
+    /// Returns `true` if a command was answered before all recipients had received the events that it published. This
+    /// applies to completed commands that were submitted with [`Self::submit_linearizable`].
+    ///
+    /// Call this once for each such command. The call frees the record, so a second call returns `false`.
     pub fn take_unreceived(&mut self, key: SessionKey, sequence: SequenceNumber) -> bool {
         self.unreceived.remove(&(key, sequence))
     }
 
-    /// Subscribes to a session's events again, under a new subscription number. The events continue after the last
-    /// event that has arrived.
+    /// Subscribes to a session's events again, under a new subscription number. The new subscription continues after
+    /// the last event that has arrived. Does nothing for the session of an idempotency key, which has no events.
     pub(super) fn listen_anew(&mut self, key: SessionKey) {
         if let Some(session) = self.sessions.get_mut(key).filter(|it| !it.is_keyed()) {
             session.listen_count += 1;
@@ -65,8 +73,8 @@ impl Protocol {
         }
     }
 
-    /// Sends the `Listen` frame, which acknowledges the received events. It goes to the leader, and to the session's
-    /// read replica if there is one.
+    /// Sends the session's current subscription, which also acknowledges the received events. It goes to the leader if
+    /// the session is bound, and to the read replica if there is one.
     fn listen(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;
@@ -79,8 +87,9 @@ impl Protocol {
         }
         if let Binding::Bound(connection, attachment) = binding {
             let listen = listen(attachment);
-            // Servers drop events if a session falls too far behind. A new leader learns of such a loss only from the
-            // client, through a `Receipt`.
+            // The leader needs a `Receipt` instead of a plain `Listen` in two cases. Either a read replica sends the
+            // events, or events were lost because the session fell too far behind. A new leader learns of such a loss
+            // only from the client.
             let has_loss = lost > Index::ZERO && self.supports(connection, Rules::READERS);
             let own = || self.node_of(connection).filter(|_| has_loss);
             let node = reader.map(|it| it.node).or_else(own);
@@ -91,13 +100,14 @@ impl Protocol {
         }
     }
 
-    /// Tells a former read replica to send no more events to the session.
+    /// Tells `left`, the session's former read replica, to send no more events. To do so, sends it a `Receipt` that
+    /// names node 0, which stands for no node.
     pub(super) fn stop_listening(&mut self, key: SessionKey, left: ReadReplica) {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        // If the replica has become the session's leader, the new subscription on that connection has already replaced
-        // the old subscription.
+        // Skip this if the replica has become the session's leader. The subscription at the leader has then already
+        // replaced the old one.
         if session.connection() != Some(left.connection) {
             let (listen, number) = listen_request(key, session);
             let receipt = Receipt::new(listen(left.attachment), session.lost, NodeId::new(0));
@@ -105,8 +115,8 @@ impl Protocol {
         }
     }
 
-    /// Writes a frame that normally gets no response, so the client does not start to wait for one. Writes nothing if
-    /// the server is too old to support events.
+    /// Writes a frame that normally gets no response, so no response timeout is started. Writes nothing if the server
+    /// is too old to support events.
     fn write_one_way(&mut self, connection: ConnectionId, write: impl FnOnce(&mut Vec<u8>)) {
         let link = self.link_mut(connection);
         let Some(link) = link.filter(|link| link.protocol >= Rules::EVENTS.number()) else {
@@ -129,8 +139,8 @@ impl Protocol {
         }
     }
 
-    /// Handles a refused `Listen` frame, after which the session might get no events. The session leaves its read
-    /// replica or rebinds to the leader, depending on which of them refused.
+    /// Handles a refused subscription, after which the session might get no events. If the read replica refused, the
+    /// session stops using it. If the leader refused, the session looks for the leader again.
     pub(super) fn on_listen_refused(
         &mut self,
         connection: ConnectionId,
@@ -164,6 +174,7 @@ impl Protocol {
         connection: ConnectionId,
         frame: &AnyFrame<'_>,
     ) -> Result<(), WireError> {
+        // An event frame answers no request, so its field `request` carries the count of dropped events instead.
         let (event, lost) = (client::event(frame.body)?, frame.request);
         let Some(key) = self.session_at(connection, event.attachment) else {
             return Ok(());
@@ -171,15 +182,15 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return Ok(());
         };
-        // Accept only the next event. `lost` is the number of events directly before this one that the server has
-        // dropped, so the numbers may jump by that much. Other events may still come from an earlier subscription on
-        // this connection.
+        // Accept only the next expected event. An earlier subscription on this connection may still deliver others. The
+        // numbers may jump by up to `lost`, which is the number of events that the server has dropped directly before
+        // this one.
         let is_next = (event.number.saturating_sub(lost)..=event.number)
             .contains(&(session.events_received + 1));
         let is_next = is_next || mutant::is(Mutant::EventsTwice);
         if !is_next || event.number == u64::MAX {
-            // If there is a gap, the preceding event was dropped in transit. It is sent again only after a new
-            // subscription.
+            // A number that is too high means that an event went missing on the way. Only a new subscription makes the
+            // server resend it. `gap_at` prevents a second subscription for the same gap.
             let received = session.events_received;
             if event.number > received && session.gap_at.replace(received) != Some(received) {
                 self.listen_anew(key);
@@ -240,8 +251,9 @@ impl Protocol {
     }
 }
 
-/// Returns two things: a function that builds the session's `Listen` frame, and the request number for that frame. The
-/// function takes an *attachment*, the number that identifies the session on one connection.
+/// Returns a function that builds the session's `Listen` frame, and the request number for that frame. The function
+/// takes an *attachment*, the number that identifies the session on one connection. The frame's field `binding` is the
+/// subscription number.
 fn listen_request(
     key: SessionKey,
     session: &Session,
@@ -258,10 +270,13 @@ fn listen_request(
     (listen, number)
 }
 
-/// Returns the kind of item that is next in the order shown in the header, or `None` if nothing can be delivered yet.
+/// Returns which kind of item to deliver next, or `None` if nothing can be delivered yet. The file's header describes
+/// the order.
 fn next_delivery(session: &Session, stream: StreamState) -> Option<NextDelivery> {
     let (passed, has_ended) = (session.events_delivered(), stream == StreamState::Ended);
+    // `Some` if the oldest command is answered. It holds the number of the last event before that answer.
     let answered = session.sequencer.events_before_oldest();
+    // The oldest answer to a query, if all events and commands that precede it have been delivered.
     let query = session
         .inbox
         .answers
@@ -278,12 +293,15 @@ fn next_delivery(session: &Session, stream: StreamState) -> Option<NextDelivery>
     let Some(event) = session.inbox.oldest() else {
         return (has_ended && answered.is_some()).then_some(NextDelivery::Command);
     };
+    // The event may be delivered if an answer is waiting for it, or if all commands that were in flight at its arrival
+    // have completed.
     let is_free = answered.is_some() || event.before <= session.sequencer.acknowledged_below();
     let is_free = is_free || mutant::is(Mutant::EventBeforeAnswer);
     (is_free || has_ended).then_some(NextDelivery::Event)
 }
 
-/// Returns the completion of a command whose outcome was decided without an output.
+/// Returns the completion for a command that ended with `refusal`. Some refusals mean that the command was applied, and
+/// only its output is missing.
 fn refused(session: SessionKey, sequence: SequenceNumber, refusal: Refusal) -> Completion<'static> {
     let outcome = if refusal.is_known_not_applied() {
         Outcome::Refused(refusal)

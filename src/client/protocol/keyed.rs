@@ -1,16 +1,18 @@
-//! Opens and leaves *keyed* sessions, each of which represents one idempotency key.
+//! Opens and leaves *keyed* sessions, each of which serves one idempotency key.
 //!
 //! An idempotency key lets any client repeat a command without applying it twice. The key identifies a session, and the
 //! command always has sequence number 1 in that session. Several clients may use the session at once.
 //!
-//! The session must give the next client the same answer as this client, so it differs from other sessions:
+//! Every client that repeats the command must get the same answer. A keyed session therefore differs from an ordinary
+//! one:
 //!
-//! * The client never acknowledges the output, so the group keeps it.
-//! * A command that is given up is not replaced by a no-op, so sequence number 1 stays free.
-//! * The client does not subscribe to events, and no answer waits for them.
-//! * The field `attempt` holds a fingerprint of the command, and never changes. In other sessions, it counts the
+//! * The client never acknowledges the command's output, so the Raft group keeps the output.
+//! * If the client gives up the command, it leaves sequence number 1 unused. An ordinary session would fill the number
+//!   with a no-op.
+//! * The client does not subscribe to the state machine's events, and no answer waits for them.
+//! * The field `attempt` holds a fingerprint of the command, and never changes. In an ordinary session, it counts the
 //!   attempts to open the session.
-//! * The client only detaches from the session, and does not end it. The group lets it expire.
+//! * The client detaches from the session without ending it. The group lets the session expire.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber};
@@ -22,6 +24,7 @@ use margay_wire::Refusal;
 use margay_wire::client::Close;
 
 impl Protocol {
+    /// Starts to open the session of an idempotency key in `group`, and returns the client's handle for that session.
     pub(super) fn open_keyed(&mut self, group: GroupId, key: IdempotencyKey) -> SessionKey {
         let key = self.sessions.insert(Session {
             attempt: key.attempt,

@@ -1,12 +1,10 @@
 //! Encrypts and decrypts the traffic of connections with TLS.
 //!
-//! TLS sits between the protocol's frames and the *driver* (the code that does the socket I/O), so no driver has to
-//! implement it:
+//! The *driver*, the code that does the socket I/O, only handles the encrypted bytes. So no driver has to implement
+//! TLS. Outgoing frames are encrypted when the driver calls `next_unsent`. Incoming bytes are decrypted when it calls
+//! `on_received`.
 //!
-//! ```text
-//!   sending     frames ──> Link::out ── next_unsent ──> TLS records ── unsent ──> driver
-//!   receiving   driver ── on_received ──> Protocol::plain ──> frames
-//! ```
+//! A *link* holds the connection to one destination, and persists across reconnects. Its `generation` counts its dials.
 
 use super::Protocol;
 use crate::protocol::ConnectionId;
@@ -20,19 +18,20 @@ impl Protocol {
         self.tls = Some(tls.clone());
     }
 
-    /// Chooses the TLS configuration if the protocol has none yet: `tls` if given, and otherwise the default of the
+    /// Sets the TLS configuration unless one is already set. Uses `tls` if given, and otherwise the default of the
     /// process.
     pub(crate) fn choose_tls(&mut self, tls: Option<&Tls>) {
         let own = self.tls.take().or_else(|| tls.cloned());
         self.tls = own.or_else(Tls::default_of_process);
     }
 
-    /// Begins the TLS handshake of a new connection, unless the connection uses plain text. Returns `false` if that
-    /// failed and the connection was closed.
+    /// Begins the TLS handshake of a new connection, unless the connection uses plain text. If TLS cannot be set up,
+    /// closes the connection and returns `false`.
     pub(super) fn begin_tls(&mut self, connection: ConnectionId) -> bool {
         let (Some(tls), Some(link)) = (self.tls.clone(), self.link_mut(connection)) else {
             return true;
         };
+        // `fall_back` has chosen plain text for this dial.
         if link.plain_generation == link.generation {
             return true;
         }
@@ -43,7 +42,8 @@ impl Protocol {
         self.link(connection).is_some()
     }
 
-    /// Decrypts received bytes, and handles the frames in them. Closes the connection if TLS fails.
+    /// Decrypts received TLS records, and handles the frames in them. If TLS fails, closes the connection, possibly
+    /// after sending an alert.
     pub(super) fn on_records(&mut self, connection: ConnectionId, bytes: &[u8]) {
         let mut plain = core::mem::take(&mut self.plain);
         plain.clear();
@@ -58,7 +58,8 @@ impl Protocol {
                 self.unsent.extend(wants_send.then_some(connection));
                 self.on_plain(connection, &plain);
             }
-            // Send the TLS alert before closing the connection, so that the node can log the cause.
+            // Queue the TLS alert, so that the node can log the cause. `end_if_alerted` closes the connection once the
+            // alert is sent.
             Some(_) if wants_send && !self.may_fall_back(connection) => {
                 self.unsent.push_back(connection);
             }
@@ -70,7 +71,7 @@ impl Protocol {
         self.plain = plain;
     }
 
-    /// Closes a connection whose TLS has failed, once the alert has been sent.
+    /// Closes the connection if its TLS has failed and the alert has been sent.
     pub(super) fn end_if_alerted(&mut self, connection: ConnectionId) {
         if let Some(reason) = self.link(connection).and_then(Link::tls_failure)
             && self.unsent(connection).is_empty()
@@ -85,7 +86,8 @@ impl Protocol {
         secure.is_some_and(|it| it.channel.may_fall_back())
     }
 
-    /// Redials the connection's link immediately, without TLS. The sessions that wait for the link keep waiting.
+    /// Redials the connection's link immediately, without TLS for that one dial. Sessions that wait for the link keep
+    /// waiting.
     pub(super) fn fall_back(&mut self, connection: ConnectionId) {
         if let Some(link) = self.link_mut(connection) {
             link.become_idle();

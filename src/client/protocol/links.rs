@@ -1,13 +1,18 @@
-//! Manages the client's connections: dials them, exchanges hellos, passes bytes in both directions, and handles
+//! Manages the client's connections: dials them, performs the handshake, passes bytes in both directions, and handles
 //! failures.
 //!
 //! The protocol does no I/O itself. Its *driver* polls the `next_*` functions for work, and reports the results through
 //! the `on_*` functions.
 //!
-//! A *link* is the state of one destination, and is reused for each new connection to that destination. The destination
-//! is either an *endpoint* (an address that the user gave) or a shard of a node in the *map* (the client's copy of the
-//! cluster's nodes and groups). Each side begins a connection with a *hello* message. The link is ready once the server
-//! has accepted the client's hello.
+//! A *link* holds the connection to one destination, and persists across reconnects. There are two kinds of
+//! destination:
+//!
+//! * An *endpoint* is an address that the user gave.
+//! * A *shard* is one core of a node. The client learns the nodes from the *map*, its copy of the cluster's nodes and
+//!   groups.
+//!
+//! In the handshake, each side sends a *hello* message. The link is *ready* once the server has accepted the client's
+//! hello.
 
 use super::binding::STABLE_AFTER_NS;
 use super::probes::PROBE_AFTER_NS;
@@ -32,8 +37,8 @@ impl Protocol {
         self.hangups.pop_front()
     }
 
-    /// Returns the next connection that has new bytes to send. A connection is not returned again merely because some
-    /// of its bytes are still unsent.
+    /// Returns the next connection that has new bytes to send. If the driver cannot send all of them at once, it must
+    /// remember the connection itself: leftover bytes do not make this function return it again.
     ///
     /// With TLS, this call encrypts the new bytes. Before the call, [`Self::unsent`] does not include them.
     pub fn next_unsent(&mut self) -> Option<ConnectionId> {
@@ -104,8 +109,8 @@ impl Protocol {
             link.silent_since_ns = None;
             return self.on_plain(connection, bytes);
         }
-        // TLS handshake records do not count as an answer. So the time since the client began to wait
-        // (`silent_since_ns`) is cleared only if the server's hello has already arrived.
+        // `silent_since_ns` drives the response timeout. Clear it only once the link is ready, because TLS handshake
+        // records do not count as a response.
         link.silent_since_ns = link.silent_since_ns.filter(|_| !link.is_ready());
         self.on_records(connection, bytes);
     }
@@ -175,6 +180,7 @@ impl Protocol {
             }
         };
         if let Some(code) = hello.refusal {
+            // The hello may carry a more specific code, which has no `Refusal` value. Only its text is reported then.
             let exact = Hello::exact_refusal(bytes).unwrap_or(code.any());
             let refusal = Refusal::without_detail(code).filter(|_| exact == code.any());
             self.hang_up_refused(connection, refusal, exact.text());
@@ -198,7 +204,8 @@ impl Protocol {
         self.link(connection).is_some()
     }
 
-    /// Closes a connection whose server refuses to serve this client, and records the refusal in the link.
+    /// Closes a connection whose server refuses to serve this client, and records the refusal in the link. Also ends
+    /// all sessions if the cluster seems to be gone.
     pub(super) fn hang_up_refused(
         &mut self,
         connection: ConnectionId,
@@ -212,8 +219,11 @@ impl Protocol {
         self.end_sessions_if_cluster_gone();
     }
 
-    /// Ends all sessions if every endpoint has refused this client for longer than the session timeout, as when another
-    /// cluster has taken over the addresses. By then the sessions have expired, and the application must be notified.
+    /// Ends all sessions if the cluster seems to be gone, for example because another cluster has taken over its
+    /// addresses.
+    ///
+    /// That is assumed once `stranger` has reported a refusal by all endpoints for longer than the session timeout. By
+    /// then the sessions have expired, and the application must be notified.
     fn end_sessions_if_cluster_gone(&mut self) {
         let Some(refusal) = self.stranger() else {
             self.other_cluster_since_ns = None;
@@ -229,6 +239,7 @@ impl Protocol {
         }
     }
 
+    /// Returns whether the session is waiting for a link to become ready.
     fn is_waiting(&self, key: SessionKey) -> bool {
         self.sessions
             .get(key)
@@ -287,8 +298,8 @@ impl Protocol {
         }
     }
 
-    /// Handles a failed dial or the end of a connection. Starts the link's backoff, and retries the sessions, queries
-    /// and map request that used the link.
+    /// Handles a failed dial or the end of a connection. Starts the link's backoff, and retries whatever used the link:
+    /// sessions, queries, and a request for the map.
     fn fail_link(&mut self, connection: ConnectionId, reason: &str) {
         self.dials.retain(|dial| dial.connection != connection);
         let (now_ns, bounds) = (self.now_ns, self.retry_bounds());
@@ -305,6 +316,7 @@ impl Protocol {
         link.become_idle();
         link.retry_at_ns = now_ns + link.backoff.next_delay_ns(&mut self.random, bounds, 0);
         let (target, address_kind) = (link.target, link.address_kind);
+        // The connection never became ready, so try the other kind of address next time.
         if !was_ready {
             link.address_kind = match address_kind {
                 AddressKind::NodeAddress => AddressKind::Endpoint,
@@ -332,8 +344,8 @@ impl Protocol {
         self.on_query_link_lost(connection);
     }
 
-    /// Makes the sessions that used a failed connection look for their leader again, or for another replica to read
-    /// from.
+    /// Moves sessions away from a failed connection. A session that was bound through it looks for its leader again. A
+    /// session that read through it stops reading from that replica.
     fn move_sessions_from(&mut self, connection: ConnectionId) {
         for key in self.sessions.keys().collect::<Vec<SessionKey>>() {
             let session = self.sessions.get(key);
@@ -347,8 +359,7 @@ impl Protocol {
         }
     }
 
-    /// Returns whether this connection's negotiated protocol version includes the features of `rules`. A `Rules` value
-    /// names a version of the cluster's behaviour.
+    /// Returns whether the protocol version of this connection is at least the version `rules`.
     pub(super) fn supports(&self, connection: ConnectionId, rules: Rules) -> bool {
         let link = self.link(connection);
         link.is_some_and(|link| link.protocol >= rules.number())
@@ -371,14 +382,15 @@ impl Protocol {
         }
     }
 
-    /// Returns the number of a link to a shard of a node. The client can have several parallel links (*lanes*) to each
-    /// shard, and uses lane `slot` modulo their number.
+    /// Returns the number of a link to a shard of a node, and creates the link if needed. The client can have several
+    /// parallel links to each shard, called *lanes*. The lane is `slot` modulo the number of lanes.
     pub(super) fn shard_link(&mut self, node: NodeId, shard: ShardId, slot: u32) -> u32 {
         let lanes = u32::from(self.options.connections_per_shard.max(1));
         let lane = u16::try_from(slot % lanes).expect("there are at most 65,535 lanes");
         self.link_to(Target::Shard { node, shard, lane })
     }
 
+    /// Returns the link of a connection, or `None` if that connection has ended.
     pub(super) fn link(&self, connection: ConnectionId) -> Option<&Link> {
         let link = self.links.get(connection.link as usize)?;
         (link.generation == connection.life && link.state != LinkState::Idle).then_some(link)
@@ -408,8 +420,8 @@ impl Protocol {
         self.on_written(connection, before_bytes);
     }
 
-    /// Called after request frames were appended to an output buffer that held `before_bytes` bytes. Queues the
-    /// connection for sending, and starts to wait for an answer.
+    /// Must be called after request frames were appended to a connection's output buffer. `before_bytes` is the
+    /// buffer's length before the append. Queues the connection for sending, and starts the response timeout.
     pub(super) fn on_written(&mut self, connection: ConnectionId, before_bytes: usize) {
         if let Some(link) = self.link_mut(connection) {
             link.on_written(before_bytes);
@@ -420,7 +432,8 @@ impl Protocol {
         self.arm_silence_timer(connection);
     }
 
-    /// Starts the timer that detects a silent connection, unless it is already running.
+    /// Starts the timer that detects a silent connection, unless it is already running. The timer fires after at most
+    /// `PROBE_AFTER_NS`, so that the client can check for a new leader before the response timeout ends.
     fn arm_silence_timer(&mut self, connection: ConnectionId) {
         let now_ns = self.now_ns;
         let Some(link) = self.link_mut(connection) else {
@@ -434,6 +447,7 @@ impl Protocol {
         }
     }
 
+    /// Returns the shortest and the longest backoff delay, in nanoseconds.
     pub(super) fn retry_bounds(&self) -> core::ops::Range<u64> {
         self.options.retry_ns_min..self.options.retry_ns_max
     }

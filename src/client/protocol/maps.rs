@@ -1,17 +1,12 @@
 //! Fetches the *map*, which lists the cluster's nodes, groups and keyspaces.
 //!
-//! The client begins with its *endpoints*, the addresses that the user gave. The node that is asked may be down, or may
-//! have an outdated map. So the client tries other nodes until it has a usable map:
+//! The client begins with its *endpoints*, the addresses that the user gave, and requests the map on a ready
+//! connection. If the request is refused, times out or loses its connection, the client pauses and tries another
+//! endpoint or node. This *search* ends when the client *accepts* a map.
 //!
-//! ```text
-//!   wanted ──> requested on a ready connection ──> answered
-//!     ^            │ refused, connection lost, timed out, or unconfirmed
-//!     └── pause ───┘ try the next endpoint, and the next node of the map
-//! ```
-//!
-//! A map is *unconfirmed* if its node had no contact with a quorum of group 0, the Raft group that holds the cluster's
-//! metadata. Such a map may be arbitrarily old. The client routes by the newest map that it has, even an unconfirmed
-//! one. But callers that wait for a map continue only when the client *accepts* one, which ends the search.
+//! A map is *unconfirmed* if its sender had no contact with a quorum of group 0, the Raft group that holds the
+//! cluster's metadata. Such a map may be arbitrarily old. The client uses it for routing if it has no newer one, but
+//! keeps searching for up to `CONFIRMED_MAP_TIMEOUT_NS` before it accepts the map.
 //!
 //! Map requests are numbered, so that a caller can wait for a map that was requested after its call.
 //!
@@ -28,17 +23,19 @@ use margay_wire::admin::{self, ClusterMap, Formation, MapFields, NodeInfoRequest
 use margay_wire::client::{Answer, Response};
 use margay_wire::{Refusal, WireError};
 
-/// While no connection is ready, the next address is dialed after this time, because the first node may be frozen.
+/// While no connection is ready, the client dials a further address at this interval, in case the nodes dialed so far
+/// hang.
 const NEXT_ADDRESS_NS: u64 = 200_000_000;
 
-/// How long callers wait for a confirmed map once an unconfirmed map has arrived. The wait is limited, because the
-/// other groups keep serving while group 0 has no quorum.
+/// How long the search continues after an unconfirmed map has arrived. The limit lets the client use the other groups,
+/// which keep serving while group 0 has no quorum.
 const CONFIRMED_MAP_TIMEOUT_NS: u64 = 800_000_000;
 
 /// The longest time for which `cross_check` waits for endpoints that have not answered yet.
 const CROSS_CHECK_NS: u64 = 250_000_000;
 
-/// The request number that is used to ask a node for the name of its cluster.
+/// The request number with which the client asks a node for the name of its cluster. It differs from the number of a
+/// map request only in `sequence`.
 const NAME_REQUEST: RequestNumber = RequestNumber {
     sequence: 1,
     ..RequestNumber::plain(RequestKind::Map)
@@ -56,8 +53,11 @@ impl Protocol {
         self.request_fresh_map();
     }
 
-    /// Requests a newer map, and returns the number of the request, for use with [`Self::has_map`]. A request that is
-    /// already in flight does not count, because its map may lack changes that the caller already knows of.
+    /// Requests a map that is at least as recent as this call, and returns a request number to pass to
+    /// [`Self::has_map`].
+    ///
+    /// If a request is already in flight, its answer may lack changes that the caller knows of. The returned number is
+    /// then that of the following request.
     pub(crate) fn request_fresh_map(&mut self) -> u64 {
         if self.maps.asked.is_some() {
             self.maps.is_wanted_again = true;
@@ -75,27 +75,26 @@ impl Protocol {
         self.maps.answered >= number
     }
 
-    /// Returns whether request `number` or a later request has received a map. Unlike in `has_map`, an unconfirmed map
-    /// counts immediately.
+    /// Returns whether any map has arrived for request `number` or a later request. Unlike `has_map`, this does not
+    /// require that the map was accepted.
     pub(crate) const fn has_any_map(&self, number: u64) -> bool {
         self.maps.received >= number
     }
 
-    /// Returns whether the client is still waiting for a map that was requested.
+    /// Returns whether a search for a map is in progress.
     #[must_use]
     pub const fn is_map_wanted(&self) -> bool {
         self.maps.is_wanted
     }
 
-    /// Requests the map on a ready connection, or dials a connection for that. Called when the map is missing or may be
-    /// outdated.
+    /// Starts a search for a map, unless one is in progress. Called when the map is missing or may be outdated.
     pub(super) fn want_map(&mut self) {
         self.maps.is_wanted = true;
         self.request_map_if_wanted();
     }
 
-    /// Requests the map like `want_map`. If the client already has a map, also dials an endpoint, whose node may have a
-    /// newer map. Called when the map is missing or lacks a group.
+    /// Starts a search like `want_map`. If the client already has a map, also dials an endpoint, whose node may have a
+    /// newer map. Called when the client finds no node to ask for a group.
     pub(super) fn want_newer_map(&mut self) {
         if self.router.map().is_some() {
             self.dial_next_endpoint();
@@ -111,8 +110,9 @@ impl Protocol {
         {
             return;
         }
-        // Choose among the ready connections, starting at `endpoint_cursor`. The cursor advances after a failed
-        // request, so that the requests rotate. Connections whose last map was unconfirmed come last.
+        // Choose a ready connection. Prefer those whose last map was not suspect (`unconfirmed_map` is 0), and among
+        // them the first from `endpoint_cursor` on. The cursor advances after a failed request, so that the requests
+        // rotate.
         let count = self.links.len();
         let in_turn = (0..count).map(|at| at.wrapping_add(self.endpoint_cursor) % count);
         let ready = in_turn.filter_map(|number| self.ready_connection(u32::try_from(number).ok()?));
@@ -153,8 +153,8 @@ impl Protocol {
         self.timers.insert((self.maps.timeout_at_ns, Timer::Map));
     }
 
-    /// Called when the pause before the next request has ended, or when no map has arrived in time. In the second case,
-    /// moves on to another address or connection.
+    /// Called when the pause before the next request has ended, or when no map has arrived in time. After such a
+    /// timeout, the search moves on to another address or connection.
     pub(super) fn on_map_timer(&mut self) {
         if self.maps.is_wanted && self.maps.timeout_at_ns <= self.now_ns {
             self.endpoint_cursor += 1;
@@ -217,13 +217,14 @@ impl Protocol {
         Ok(())
     }
 
+    /// Gives up the current request, and moves the search on to the next address after a backoff delay.
     fn ask_elsewhere(&mut self) {
         self.endpoint_cursor += 1;
         self.pause_map();
     }
 
-    /// Handles a node's answer about which cluster it belongs to (its `Formation`). Requests the map if that is the
-    /// expected cluster.
+    /// Handles a node's answer to `NAME_REQUEST`. `formation` says which cluster the node belongs to, if any. Requests
+    /// the map if that is the expected cluster.
     fn on_formation(&mut self, connection: ConnectionId, formation: Formation) {
         let expected = self.maps.expected_name.clone().unwrap_or_default();
         match formation {
@@ -242,8 +243,8 @@ impl Protocol {
                 self.timers
                     .insert((self.now_ns + CHECK_INTERVAL_NS, Timer::Contacts));
             }
-            // Once the client has a map, it names its cluster in the handshake of each new connection. A connection
-            // that was made earlier had no such check, and may lead to another cluster.
+            // The handshake checks the cluster only once the client has a map. So a connection that was made before the
+            // first map arrived may lead to another cluster.
             Some(cluster) if cluster != received.map.cluster => {
                 let refusal = Refusal::OtherCluster;
                 return self.hang_up_refused(connection, Some(refusal), &refusal.to_string());
@@ -259,6 +260,7 @@ impl Protocol {
             self.endpoint_cursor += 1;
         }
         if let Some(link) = self.link_mut(connection) {
+            // Record the number of the request that got a suspect map on this link, or 0 if the map is trusted.
             link.unconfirmed_map = if is_unconfirmed || is_doubted {
                 number
             } else {
@@ -282,12 +284,12 @@ impl Protocol {
         self.request_map_if_wanted();
     }
 
-    /// Asks the other endpoints before the first map is accepted. Called if the node that sent the map lacks a
-    /// connection to some other node.
+    /// Delays the acceptance of the first map, in order to ask the other endpoints too. Called if the sender of the map
+    /// lacks a connection to some other node.
     ///
-    /// An operator may have rebuilt the cluster without the sender (a *forced recovery*). The sender would not know
-    /// that, but the map of another endpoint would show it. So the client keeps asking for up to `CROSS_CHECK_NS`,
-    /// while some endpoint may still answer.
+    /// Such a sender may have been left out when an operator rebuilt the cluster by a *forced recovery*. The sender
+    /// would not know that, but the map of another endpoint would show it. So the client keeps asking for up to
+    /// `CROSS_CHECK_NS`, as long as some endpoint may still answer.
     fn cross_check(&mut self) {
         let until_ns = *self
             .maps
@@ -303,6 +305,8 @@ impl Protocol {
                 self.ensure_dialed(number);
             }
             let link = &self.links[number as usize];
+            // An endpoint is worth asking if it is connected or connecting, and has not sent a suspect map. Ask a ready
+            // endpoint at once, and poll one that is still connecting every 10 ms.
             if link.unconfirmed_map == 0 && link.state != LinkState::Idle {
                 pauses_ns.push(if link.is_ready() {
                     0
@@ -317,14 +321,14 @@ impl Protocol {
         }
     }
 
-    /// Makes the client accept its first map without asking the other endpoints. The simulator uses this, because its
-    /// saved seeds were recorded without those dials.
+    /// Makes the client accept its first map without asking the other endpoints. The simulator uses this, because the
+    /// extra connections would change the runs of its saved seeds.
     #[doc(hidden)]
     pub fn skip_cross_check(&mut self) {
         self.maps.cross_check_until_ns = Some(0);
     }
 
-    /// Accepts the current map as the answer for the callers that wait for it.
+    /// Accepts the current map and ends the search. If a caller needs a later request, marks a new search as wanted.
     fn accept_map(&mut self) {
         self.maps.asked = None;
         self.maps.answered = self.maps.asked_count;

@@ -1,5 +1,5 @@
-//! Implements the client's protocol as a state machine without I/O. Its inputs are the time and received bytes, and its
-//! outputs are bytes to send and completions for the application.
+//! Implements the client's protocol as a state machine without I/O. Its inputs are the time and received bytes. Its
+//! outputs are bytes to send, and *completions*, which are notifications for the application.
 //!
 //! A *driver* owns the sockets and the clock. It calls these functions repeatedly, in any order and as often as it
 //! likes:
@@ -14,26 +14,34 @@
 //!   due_ns()                         the latest time for the next call of on_time
 //! ```
 //!
-//! Commands are sent in a *session*, which numbers them so that each is applied once. A session belongs to one Raft
-//! group, and is *bound* to a connection to that group's leader. The client finds the leaders through the *map*, its
-//! copy of the cluster's nodes, groups and keyspaces. A command that is given up is replaced by a *skip*, a no-op with
-//! the same sequence number.
+//! This module uses these terms:
 //!
-//! The files of this folder make the decisions, and their data is in `state`:
+//! * A *session* numbers its commands, so that each is applied once. It belongs to one Raft group, and is *bound* to a
+//!   connection to that group's leader.
+//! * The *map* is the client's copy of the cluster's nodes, groups and keyspaces. The client finds the leaders through
+//!   it.
+//! * A *link* holds the connection to one destination, and persists across reconnects.
+//! * An *endpoint* is a node address that the user gave.
+//! * A *skip* is a no-op that replaces a command which the client gives up. It has the command's sequence number.
+//! * An *event* is a message that a state machine publishes to a session.
+//! * A *renewal* is a request by which the leader confirms that a session is still open.
+//! * In a *forced recovery*, an operator restarts a group that has lost its quorum.
+//!
+//! The submodule `state` holds the data structures. The other submodules hold the logic:
 //!
 //! * Connections: `links`, `link_tls`, `endpoint_fallback` (forwarded ports) and `probes` (silent leaders).
 //! * The cluster: `maps` fetches the map, and `contacts` follows nodes that join and leave.
-//! * Sessions: `binding` finds the leader, `readers` binds a session to a follower for reading, `renewal` confirms that
-//!   a session is still open, and `keyed` handles the sessions of idempotency keys.
+//! * Sessions: `binding` finds the leader, `readers` binds a session to a follower for reading, `renewal` sends the
+//!   renewals, and `keyed` handles the sessions of idempotency keys.
 //! * Commands and events: `answers` and `reaction` handle responses, `overload` applies backpressure, and `events`
 //!   orders events and answers.
-//! * Queries: `query_submission`, `queries` (routing), `replies`, and `positions` (the log indexes for consistency
-//!   tokens).
+//! * Queries: `query_submission`, `queries` (routing), `replies`, and `positions` (the log indexes that reads must
+//!   reflect).
 //! * Shared parts: `completion`, `keys`, `timers`, and `request_number`, which matches responses to requests.
 //!
 //! Invariants:
-//! * The commands of a session are sent and complete in the order of their sequence numbers.
-//! * A resent command has the same operation and operation bytes as before, unless a skip has replaced it.
+//! * The commands of a session are sent in the order of their sequence numbers, and complete in that order.
+//! * A resent command has the same operation id and the same operation bytes as before, unless a skip has replaced it.
 //! * Retries back off exponentially, with jitter and up to a maximum. Only the first few retries, such as redirects to
 //!   a known leader, are immediate.
 
@@ -110,13 +118,14 @@ pub struct Protocol {
     /// A reusable buffer for the plaintext of received TLS records.
     plain: Vec<u8>,
     client: ClientId,
-    /// The number of sessions opened so far. A new session's client id is `client` XOR this number, so that each
-    /// session has its own id.
+    /// The number of sessions opened so far, apart from those of idempotency keys. Each new session presents the client
+    /// id `client` XOR this number, so that the sessions do not replace each other.
     opened_count: u64,
     random: Random,
     now_ns: u64,
     endpoints: Vec<String>,
-    /// Selects the endpoint, and the ready connection, that the next request for the map tries first.
+    /// A rotating index that spreads the requests for the map. It selects the next endpoint to dial, and the first link
+    /// to try.
     endpoint_cursor: usize,
     /// The current map, and the presumed leader of each group.
     router: Router,
@@ -129,10 +138,11 @@ pub struct Protocol {
     /// The queue of waiting sessions for each group whose leader is overloaded.
     overload_queues: BTreeMap<GroupId, OverloadQueue>,
     queries: Queries,
-    /// A counter with a random start, which spreads queries and reading sessions over the members of a group.
+    /// A counter with a random start. It spreads reads over the members of a group, both for single queries and for
+    /// sessions that read at a follower.
     spread_counter: usize,
     timers: BTreeSet<(u64, Timer)>,
-    /// A lower bound of the deadlines of all commands and queries.
+    /// No command or query has a deadline before this time.
     deadline_ns: u64,
     dials: VecDeque<Dial>,
     hangups: VecDeque<ConnectionId>,
@@ -143,7 +153,7 @@ pub struct Protocol {
     unacknowledged: Vec<SessionKey>,
     /// The buffer of the last delivered event, kept for reuse by the next event that arrives.
     spare_payload: Vec<u8>,
-    /// The commands of `submit_linearizable` that were answered before their events had reached all recipient sessions.
+    /// The commands that were answered before all recipients had received their events. See `take_unreceived`.
     unreceived: BTreeSet<(SessionKey, SequenceNumber)>,
     /// The number of responses that refused a command.
     refused_count: u64,
@@ -152,22 +162,23 @@ pub struct Protocol {
     /// The time since which every endpoint has refused this client, for example because another cluster uses the
     /// addresses.
     other_cluster_since_ns: Option<u64>,
-    /// The sessions that `next_changed` has yet to return. For each of them, a renewal was confirmed or has become
-    /// overdue (see `renewal`).
+    /// The sessions whose renewal was confirmed or has become overdue. `next_changed` reports and removes them.
     changed: BTreeSet<SessionKey>,
-    /// For each group, the position in its log that queries must reflect, as set by `at_least`. A position is a
-    /// count of forced recoveries (see `recovery_order`) and a log index.
+    /// For each group, the oldest log position that queries may read, as set by `at_least`. A position is a pair: how
+    /// many forced recoveries the group has had, and a log index.
     token_floors: BTreeMap<GroupId, (u32, Index)>,
-    /// For each group, the highest position that was seen by a session that has ended, or by a request without a
-    /// session.
+    /// For each group, the highest log position that the client has seen outside its current sessions: in sessions that
+    /// have ended, or in requests without a session.
     seen_elsewhere: BTreeMap<GroupId, (u32, Index)>,
     recovery_order: RecoveryOrder,
 }
 
 impl Protocol {
-    /// Creates a client of the cluster at the addresses `endpoints`. `client` must be random: if two clients had the
-    /// same id, their sessions would replace each other. `seed` determines the jitter of retries. Call
-    /// [`Self::on_time`] before anything else, to set the clock.
+    /// Creates a client of the cluster at the addresses `endpoints`. Call [`Self::on_time`] before anything else, to
+    /// set the clock.
+    ///
+    /// The id `client` must be random: if two clients had the same id, their sessions would replace each other. `seed`
+    /// determines the client's random choices, such as the jitter of retries.
     ///
     /// # Panics
     /// Panics if `endpoints` is empty.
@@ -225,8 +236,8 @@ impl Protocol {
         self.router.map()
     }
 
-    /// Returns the newest map of the cluster together with the slots of its keyspaces, which determine the group that
-    /// holds each key. Returns `None` until the first map has arrived.
+    /// Returns the newest map of the cluster together with the slots of its keyspaces. Each key belongs to a slot, and
+    /// each slot to a group. Returns `None` until the first map has arrived.
     #[must_use]
     pub fn slot_map(&self) -> Option<SlotMap> {
         self.router.slot_map()
@@ -238,7 +249,8 @@ impl Protocol {
         self.last_failure.as_deref()
     }
 
-    /// Returns a description of why the commands of a session currently get no answer, if a reason is known.
+    /// Returns a description of what currently delays the commands of a session, such as a refusal or a failed
+    /// connection. Returns `None` if no reason is known.
     #[must_use]
     pub fn obstacle(&self, key: SessionKey) -> Option<String> {
         let refusal = self.sessions.get(key).and_then(|session| session.obstacle);
@@ -291,7 +303,8 @@ impl Protocol {
     }
 
     /// Opens a session in a group, like `open_session`. `strategy` decides where the session reads, how it is renewed,
-    /// and what happens if it cannot keep up with its events.
+    /// and what happens if it cannot keep up with its events. If `strategy` has an idempotency key, the session of that
+    /// key is opened instead.
     pub fn open_session_as(&mut self, group: GroupId, strategy: Strategy) -> SessionKey {
         if let Some(key) = strategy.key {
             return self.open_keyed(group, key);
@@ -305,7 +318,8 @@ impl Protocol {
         let session = Session::new(group, ClientId::new(bytes), timeout_ms);
         let read_at = Some(strategy.read_at).filter(|at| *at != ReadAt::Leader);
         self.spread_counter = self.spread_counter.wrapping_add(read_at.is_some().into());
-        // The answers to renewals also show whether a follower is behind with events.
+        // A session that reads at a follower needs renewals even if the application asked for none. Their answers show
+        // whether the follower lags behind in sending events.
         let renewal = strategy.renewal.or(read_at.map(|_| Renewal::Steady));
         let key = self.sessions.insert(Session {
             overflow: strategy.overflow,
@@ -317,8 +331,8 @@ impl Protocol {
         key
     }
 
-    /// Closes a session after the outcomes of all its commands are known. The session of an idempotency key is not
-    /// closed: the client detaches from it immediately.
+    /// Closes a session once the outcomes of all its commands are known. The session of an idempotency key stays open
+    /// for other clients, and this client detaches from it immediately.
     pub fn close_session(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -356,17 +370,18 @@ impl Protocol {
         self.sessions.get(key).map(|session| session.seen)
     }
 
-    /// Returns the recovery number of the session's group, or `None` while the session is not open.
+    /// Returns the *recovery number* of the session's group, or `None` while the session is not open.
     ///
-    /// The number is an identifier and not a count. It is 0 at first, and changes with each forced recovery, in which
-    /// an operator restarts a group that has lost its quorum.
+    /// Despite the name of this function, the number is an identifier and not a count. It is 0 at first. It changes
+    /// whenever an operator restarts the group by force, after the group has lost its quorum.
     #[must_use]
     pub fn recoveries(&self, key: SessionKey) -> Option<u32> {
         Some(self.sessions.get(key)?.identity?.incarnation)
     }
 
-    /// Returns the request that attaches a session to a connection outside of this client, or `None` while the session
-    /// is not open. Test programs use it to send commands a second time, and to check that they are not applied twice.
+    /// Returns a request with which the caller can attach this session to a connection of its own. Returns `None` while
+    /// the session is not open. Test programs use this to send commands a second time, and to check that they are not
+    /// applied twice.
     #[must_use]
     pub fn attach_elsewhere(&self, key: SessionKey) -> Option<Attach> {
         let session = self.sessions.get(key)?;
@@ -396,8 +411,8 @@ impl Protocol {
         self.submit_at(key, operation, Level::Sequential, deadline_ns, encode)
     }
 
-    /// Submits a command whose completion waits until the events that it publishes have reached their sessions. If that
-    /// wait times out, the command completes anyway. [`Self::take_unreceived`] tells the two cases apart.
+    /// Submits a command that completes only when its recipients have received the events that it publishes. If that
+    /// wait times out, the command completes anyway. [`Self::take_unreceived`] says whether the wait timed out.
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::submit`].
@@ -411,6 +426,7 @@ impl Protocol {
         self.submit_at(key, operation, Level::Linearizable, deadline_ns, encode)
     }
 
+    /// Implements `submit` and `submit_linearizable`, which differ only in `level`.
     pub(crate) fn submit_at(
         &mut self,
         key: SessionKey,
@@ -427,6 +443,7 @@ impl Protocol {
         if !session.has_capacity(self.options.session_bytes_max) {
             return Err(SubmitError::WindowFull);
         }
+        // If events have arrived since the last command, this command carries their acknowledgement into the log.
         let received = Some(session.events_received).filter(|it| *it > session.events_logged);
         session.events_logged = session.events_received;
         let encode = |out: &mut Vec<u8>| {
@@ -452,17 +469,17 @@ impl Protocol {
         Ok(sequence)
     }
 
-    /// Tries to cancel a command, by sending a skip (a no-op) under its sequence number. The command still completes,
-    /// and its outcome shows whether the command or the skip was applied. The refusal `Skipped` means that the command
-    /// never will be applied.
+    /// Tries to cancel a command, by sending a skip (a no-op) under its sequence number. The command still gets a
+    /// completion, which shows whether the cancellation succeeded. If the outcome is the refusal `Skipped`, the command
+    /// was not applied and never will be.
     ///
     /// In the session of an idempotency key, no skip is sent. The client detaches from that session instead.
     pub fn give_up(&mut self, key: SessionKey, sequence: SequenceNumber) {
         self.cancel(key, sequence);
     }
 
-    /// Resends all unanswered commands of a session, on another connection if there are several to the shard. Test
-    /// programs use this to create duplicates. No command is applied twice, and each completes once.
+    /// Resends all unanswered commands of a session. Uses another connection if `Options::connections_per_shard` is
+    /// above 1. Test programs call this to create duplicates. No command is applied twice, and each completes once.
     pub fn repeat_in_flight(&mut self, key: SessionKey) {
         self.resend_in_flight(key);
     }

@@ -1,11 +1,14 @@
-//! Handles backpressure from a group's leader, and cancels commands.
+//! Handles backpressure from the leader of a Raft group, and cancels commands.
 //!
 //! While a leader is overloaded, the sessions of its group wait in a queue and send in turns. Otherwise the leader
 //! would spend its time refusing commands. `state::overload_queue` decides whose turn it is.
 //!
-//! While the group's disks are full, a refused command blocks the later commands of its session, although these might
-//! free space. The client can then replace the command by a *skip*, a no-op with the same sequence number. A command
-//! that the application cancels is replaced in the same way.
+//! To cancel a command, the client replaces it by a *skip*, a no-op with the same sequence number. The application can
+//! ask for that. The client also does it while the group's disks are full, because a refused command would block later
+//! commands that might free space.
+//!
+//! A *keyed* session serves a single idempotency key. A skip would use up that key, so the client detaches from such a
+//! session instead.
 
 use super::Protocol;
 use crate::protocol::keys::SessionKey;
@@ -14,17 +17,17 @@ use crate::protocol::state::timer::Timer;
 use margay_types::{GroupId, OperationId, SequenceNumber};
 use margay_wire::{Code, Refusal};
 
-/// The most commands in flight with which `cancel` still makes a session resend immediately.
+/// `cancel` sends a skip immediately only if the session has at most this many commands in flight.
 const RESENT_COMMANDS_MAX: usize = 16;
-/// The most bytes in flight with which `cancel` still makes a session resend immediately.
+/// `cancel` sends a skip immediately only if the session has at most this many bytes in flight.
 const RESENT_BYTES_MAX: usize = 64 << 10;
 
 impl Protocol {
-    /// Gives up a command if the session's last refusal was `NoSpace`, and no leader can have accepted the command.
-    /// Returns that refusal, which is the command's outcome.
+    /// Gives up a command that waits for disk space, and returns the refusal `NoSpace` as its outcome. The skip is sent
+    /// with the session's next transmission. For a keyed session, the client detaches instead.
     ///
-    /// The command is replaced by a skip, which goes out when the session next sends. A session that was opened for an
-    /// idempotency key sends no skip. The client detaches from that session instead.
+    /// Does nothing and returns `None` if the session's last refusal was not `NoSpace`, or if a leader may have
+    /// accepted the command.
     pub(crate) fn give_up_for_space(
         &mut self,
         key: SessionKey,
@@ -43,10 +46,10 @@ impl Protocol {
         })
     }
 
-    /// Called when `operation` is submitted to a paused session. If the session has lacked disk space for a while,
-    /// skips its first unsent command, because the new operation may free space.
+    /// Called when a command of the type `operation` is submitted to a session that is backing off. If the session has
+    /// lacked disk space for a while, skips its first unsent command, because the new command may free space.
     ///
-    /// Does nothing if both commands have the same operation. Otherwise two producers that share the session would keep
+    /// Does nothing if both commands have the same type. Otherwise two producers that share the session would keep
     /// displacing each other's commands, and fill the log with skips.
     #[cold]
     pub(super) fn skip_blocker_of(&mut self, key: SessionKey, operation: OperationId) {
@@ -70,17 +73,16 @@ impl Protocol {
 
     /// Cancels a command by replacing it with a skip.
     ///
-    /// Sending the skip immediately also resends all later commands. That is expensive if there are many, and each of
-    /// them may be cancelled next. So a busy session only replaces the stored command. Either the original transmission
-    /// is answered, or a later resend carries the skip.
+    /// Sending the skip immediately also resends all later commands, which is expensive if the session has many in
+    /// flight. It would also be repeated if those commands are cancelled next. So such a busy session only replaces its
+    /// stored copy of the command. The skip is then sent only if the command has to be sent or resent anyway.
     pub(super) fn cancel(&mut self, key: SessionKey, sequence: SequenceNumber) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         let is_busy = session.sequencer.len() > RESENT_COMMANDS_MAX
             || session.sequencer.bytes() > RESENT_BYTES_MAX;
-        // A skip would use up an idempotency key. So for the session of such a key, `skip` detaches from the session
-        // instead.
+        // A keyed session always takes the `None` arm, in which `skip` detaches from the session.
         match session.identity.filter(|_| is_busy && !session.is_keyed()) {
             Some(identity) => {
                 _ = session
@@ -141,8 +143,8 @@ impl Protocol {
         }
     }
 
-    /// Periodically allows the queued sessions a few more commands (a *top-up*), so that they proceed even if no
-    /// answers arrive. Removes the queue once the overload has passed.
+    /// Lets the queued sessions send a few more commands (a *top-up*), so that they proceed even if no answers arrive.
+    /// Runs periodically, and removes the queue once the overload has passed.
     pub(super) fn on_top_up_timer(&mut self, group: GroupId) {
         let queue = self.overload_queues.get_mut(&group);
         let queue = queue.expect("only its timer closes a waiting room");
@@ -156,6 +158,7 @@ impl Protocol {
         self.give_turns(group);
     }
 
+    /// Lets queued sessions send their commands and queries, for as long as the group's queue permits.
     fn give_turns(&mut self, group: GroupId) {
         while let Some(queue) = self.overload_queues.get_mut(&group)
             && let Some(key) = queue.pop_due()
@@ -165,6 +168,7 @@ impl Protocol {
         }
     }
 
+    /// Sends a session's pending requests, and counts them against the allowance of the group's queue.
     fn take_turn(&mut self, key: SessionKey) {
         let sent = self.transmit_now(key);
         let group = self.sessions.get(key).map(|session| session.group);

@@ -1,10 +1,15 @@
 //! Tracks positions in the logs of groups, for consistency tokens.
 //!
-//! A *token* lets one client read what another has written: it lists how far its creator has seen the log of each
-//! group. A client that is given the token reads only states at or after those positions.
+//! A *token* lets one client read what another has written. It lists the highest log index that its creator has seen in
+//! each group. A client that is given the token reads only states at or after those indexes.
 //!
-//! An operator can force a group that has lost its quorum to recover, which can discard entries and reuse their
-//! indexes. So a position consists of an index and of the recovery after which it was seen (see `recovery_order`).
+//! A *forced recovery* lets a group continue after it has lost its quorum. That can discard entries and reuse their
+//! indexes, so a position also names the last recovery before it. A recovery is named in two ways:
+//!
+//! * Its *recovery number* appears in sessions and tokens. It may be random, so it cannot be ordered.
+//! * Its *count* says how many recoveries the group has had. The client's *map* of the cluster lists the counts.
+//!
+//! `recovery_order` converts between the two.
 
 use super::Protocol;
 use crate::protocol::state::session::Session;
@@ -12,9 +17,10 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The count of recoveries and the log index for each group. Positions are compared by count first, and then by index.
+/// The position in each group: the count of recoveries, and the log index. Positions are compared by count first.
 type Positions = BTreeMap<GroupId, (u32, Index)>;
 
+/// Sets the position of `group` to `to`, unless it is already higher.
 fn raise(positions: &mut Positions, group: GroupId, to: (u32, Index)) {
     let known = positions.entry(group).or_insert(to);
     *known = to.max(*known);
@@ -24,8 +30,8 @@ impl Protocol {
     /// Makes all later queries to `group` reflect at least the log entry at `index`.
     ///
     /// `recovery` is the recovery number that the group had at that index. The requirement ends with the group's next
-    /// forced recovery. The index must exist in the group's log, or the queries are never answered.
-    /// [`Self::identify`] can check that.
+    /// forced recovery. The index must exist in the group's log, or the queries are never answered. [`Self::identify`]
+    /// can check whether it exists.
     pub fn at_least(&mut self, group: GroupId, recovery: u32, index: Index) {
         let count = match self.recovery_order.superseded_count(group, recovery) {
             Some(count) => count,
@@ -34,17 +40,19 @@ impl Protocol {
         raise(&mut self.token_floors, group, (count, index));
     }
 
-    /// Returns the highest log index that this client has seen or was given through `at_least`, for each group that
-    /// still exists. Each index is paired with the recovery number that its group had at the time. If no session or
-    /// token has shown that number, the count of the group's recoveries stands in its place.
+    /// Returns, for each group, the highest log index that this client has seen or was given through `at_least`. Leaves
+    /// out deleted groups, and indexes from before a group's latest known forced recovery.
+    ///
+    /// Each index is paired with the group's recovery number. If the client does not know that number, it uses the
+    /// count of the group's recoveries instead.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<GroupId, (u32, Index)> {
         let mut positions = self.seen_elsewhere.clone();
         for (group, floor) in &self.token_floors {
             raise(&mut positions, *group, *floor);
         }
-        // A map that is newer than a session's count does not prove that the session's history has ended: the map may
-        // have been outdated when that count was assigned.
+        // The groups for which a session has shown a recovery. For these, a higher count in the map does not prove a
+        // later recovery, because the session's count may have been derived from an outdated map.
         let mut has_session: BTreeSet<GroupId> = BTreeSet::new();
         for session in self.sessions.keys().filter_map(|it| self.sessions.get(it)) {
             if let Some(position) = self.position_of(session) {
@@ -84,7 +92,7 @@ impl Protocol {
         }
     }
 
-    /// Records that `number` is the current recovery number of `group`, and returns the count that stands for it.
+    /// Records that `number` is the current recovery number of `group`, and returns the corresponding count.
     pub(super) fn note_recovery(&mut self, group: GroupId, number: u32) -> u32 {
         let count_in_map = self.recovery_in_map(group);
         self.recovery_order.set_newest(group, number, count_in_map)
@@ -97,8 +105,8 @@ impl Protocol {
         raise(&mut self.seen_elsewhere, group, (count, index));
     }
 
-    /// Returns the index that answers from a group must reflect because of tokens. `recovery` is the recovery number of
-    /// the querying session, if there is a session.
+    /// Returns the lowest log index that tokens allow for an answer from `group`. Ignores a token from before the
+    /// current recovery. `recovery` is the recovery number of the querying session, if there is a session.
     pub(super) fn floor(&self, group: GroupId, recovery: Option<u32>) -> Index {
         if mutant::is(Mutant::TokenIgnored) {
             return Index::ZERO;
@@ -111,19 +119,21 @@ impl Protocol {
         floor.map_or(Index::ZERO, |(_, index)| *index)
     }
 
-    /// Returns the position that `session` has seen, or `None` if it has never been opened.
+    /// Returns the position that `session` has seen, or `None` if it has never been opened. The `incarnation` of a
+    /// session is its recovery number.
     fn position_of(&self, session: &Session) -> Option<(u32, Index)> {
         let number = session.identity?.incarnation;
         let count = self.recovery_order.count_of(session.group, number)?;
         Some((count, session.seen))
     }
 
-    /// Returns the count of the newest recovery of `group` that the map, a session or a token has shown.
+    /// Returns the count of the newest recovery of `group` that is known from the map, a session or a token.
     fn recovery_count(&self, group: GroupId) -> u32 {
         let newest = self.recovery_order.newest_count(group);
         newest.max(self.recovery_in_map(group))
     }
 
+    /// Returns the count of the group's recoveries according to the map (which calls it `incarnation`), or 0.
     fn recovery_in_map(&self, group: GroupId) -> u32 {
         let known = self.router.map().and_then(|map| map.group(group));
         known.map_or(0, |it| it.incarnation)

@@ -4,13 +4,14 @@
 //! timeout. When a connection has been silent for a while, the client therefore *probes* another member of the group,
 //! to ask who leads:
 //!
-//! ```text
-//!   silent for a while ──> probe another member ─┬─ it names the same leader, or none ──> probe again
-//!                                                └─ it leads, or names a third node ────> close the connection
-//! ```
+//! * If that member names the silent node or no leader, the client keeps the connection, and probes again later.
+//! * If that member is the leader itself or names a third node, the client closes the silent connection.
 //!
 //! A probe is a request to attach to a session that cannot exist. So it changes nothing, and servers of all versions
-//! answer it. A slow node keeps its connection, unless a probed group turns out to have another leader.
+//! answer it.
+//!
+//! A *link* is the client's state for one destination. It outlasts its connections, which it numbers by generation
+//! (`ConnectionId::life`).
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber};
@@ -19,16 +20,18 @@ use crate::protocol::state::link::Target;
 use margay_types::{ClientId, GroupId, NodeId, SessionId, ShardId};
 use margay_wire::client::{Answer, Attach, Response};
 
-/// How long a connection must be silent before the first probe. With the default election timeout, no election ends
-/// sooner.
+/// How long a connection must be silent before the first probe. With the default election timeout, a new leader cannot
+/// be elected sooner.
 pub(super) const PROBE_AFTER_NS: u64 = 250_000_000;
 /// The pause between two probes is the duration of the silence so far, divided by this number.
 pub(super) const PROBE_PAUSE_DIVISOR: u64 = 8;
 
 impl RequestNumber {
-    /// Returns the request number of a probe, whose fields tell `on_probe_answer` what was probed. The field `slot`
-    /// holds `link + 1`, where `link` identifies the silent connection. The group id is stored like the generation of a
-    /// query.
+    /// Returns the request number of a probe. The answer repeats the number, which tells `on_probe_answer` the silent
+    /// link and the group.
+    ///
+    /// A probe shares its kind with the requests for the cluster's map, whose `slot` is 0. So `slot` holds `link + 1`.
+    /// The group id takes the bits in which a query has its generation.
     const fn of_probe(link: u32, group: GroupId) -> Self {
         Self {
             kind: RequestKind::Map,
@@ -42,8 +45,8 @@ impl RequestNumber {
 }
 
 impl Protocol {
-    /// Probes for the leader of one of the groups that wait for the silent connection. Successive calls rotate through
-    /// the groups and their members.
+    /// Sends one probe, for one of the groups that wait for the silent connection. Successive calls rotate through
+    /// these groups, and through the other members of each group.
     pub(super) fn probe(&mut self, silent: ConnectionId) {
         let Some(link) = self.link_mut(silent) else {
             return;
@@ -77,8 +80,7 @@ impl Protocol {
         self.write(connection, |out| probe.write(out, number));
     }
 
-    /// Returns the groups whose sessions or queries wait for this connection, because the client believes that its node
-    /// is their leader.
+    /// Returns the groups whose sessions or queries wait for `connection`, which leads to `shard` of `node`.
     fn groups_at(&self, connection: ConnectionId, node: NodeId, shard: ShardId) -> Vec<GroupId> {
         let waiting = self.link(connection).map_or(&[][..], |it| &it.waiting);
         let waiting = waiting.iter().filter_map(|key| self.sessions.get(*key));
@@ -102,6 +104,8 @@ impl Protocol {
         groups
     }
 
+    /// Learns the leader from the answer to a probe. Closes the silent connection if it is still silent, and another
+    /// node leads the group.
     pub(super) fn on_probe_answer(
         &mut self,
         connection: ConnectionId,
@@ -141,6 +145,7 @@ impl Protocol {
     }
 }
 
+/// Returns the element at `turn` modulo the length, or `None` if the slice is empty.
 fn nth_in_turn<T: Copy>(all: &[T], turn: usize) -> Option<T> {
     all.get(turn.checked_rem(all.len())?).copied()
 }

@@ -4,8 +4,13 @@
 //! without a session goes to the leader or to another member, depending on the options. The client finds these nodes in
 //! the *map*, its copy of the cluster's nodes and groups.
 //!
-//! Two other kinds of request take the same path, because they are retried like queries: commands without a session
-//! (`QueryKind::Loose`), and `Identify` requests, which ask a replica for its group's identity.
+//! Two other kinds of request take the same path, because they are retried like queries:
+//!
+//! * `QueryKind::Loose` is a command without a session.
+//! * `QueryKind::Identify` asks a replica for its group's identity.
+//!
+//! A parameter `slot` is the query's position in the table of queries. It spreads the queries over the parallel
+//! connections to a shard. `Rules` are the protocol versions, each named after a feature that it added.
 
 use super::readers::ReplicaChoice;
 use super::request_number::RequestNumber;
@@ -23,10 +28,9 @@ use margay_wire::client::{
 };
 
 /// Where a query can be sent at the moment, or why it cannot be sent.
-///
-/// `On` holds the connection, the session's number on that connection, and the highest log index that the session has
-/// seen.
 enum Route {
+    /// The query can be sent on this connection. The other fields are the session's number on that connection, and the
+    /// highest log index that the session has seen.
     On(ConnectionId, Attachment, Index),
     /// The query must wait, for example for a connection.
     Wait,
@@ -58,6 +62,7 @@ impl Protocol {
         let (level, issued, read_at) = (query.level, query.after_command, query.read_at);
         let read_from = match (query.kind, read_at) {
             (QueryKind::Loose, _) => ReadFrom::Leader,
+            // `ReadAt::Leader` is the default, which the client's options can override.
             (_, ReadAt::Leader) => self.options.read_from,
             // This level relies on the leader lease, so only the leader can use it.
             _ if level == QueryLevel::BoundedLinearizable => ReadFrom::Leader,
@@ -111,8 +116,8 @@ impl Protocol {
             return;
         };
         let (kind, group, session) = (query.kind, query.group, query.session);
-        // An older server would close the connection on a frame that it does not know. So such a request is either
-        // refused here (`None`), or sent as an ordinary query.
+        // An older server would close the connection on a frame that it does not know. So a request that the server
+        // does not support is either refused here (`level` is `None`), or sent as an ordinary query.
         let level = match kind {
             QueryKind::Loose if !has_events => None,
             QueryKind::Identify(_) if !has_readers => None,
@@ -172,6 +177,7 @@ impl Protocol {
         SequenceNumber::new(session.map_or(0, |it| it.sequencer.next().number() - 1))
     }
 
+    /// Routes a query of the session `key`. `issued` is the last command that the query must reflect.
     fn route_in_session(
         &self,
         key: SessionKey,
@@ -181,8 +187,9 @@ impl Protocol {
         let Some(session) = self.sessions.get(key) else {
             return Route::Gone;
         };
-        // Hold the query while the command that it must reflect waits for its turn at an overloaded leader. A replica
-        // would have to hold the query too, which takes capacity from the queries of other clients.
+        // If the leader is overloaded, the command that the query must reflect may still be queued in this client. Then
+        // keep the query here too. A replica could only hold it, which takes capacity from the queries of other
+        // clients.
         let is_held_back = session.sequencer.is_unsent(issued) && self.awaits_turn(key);
         let is_early = session
             .reading
@@ -219,8 +226,8 @@ impl Protocol {
 
     /// Lets a query wait for a map that contains its group.
     ///
-    /// The client requests such a map only at intervals. If it asked again as soon as a map arrived, a request would
-    /// always be in flight, and callers that wait for the map to be up to date would wait forever.
+    /// Such a map is requested at most once in `retry_ns_max`. Without that pause, a map request would always be in
+    /// flight, and callers that wait for the map to be up to date would wait forever.
     fn await_group(&mut self, key: QueryKey) {
         self.queries.waiting.push(key);
         if self.queries.map_again_at_ns > self.now_ns {
@@ -235,8 +242,10 @@ impl Protocol {
     /// Routes a query to the first member with a ready connection, starting at the member that `turn` selects. Members
     /// without a ready connection are dialed and skipped. `tried` is the number of failed attempts so far.
     ///
-    /// `last` names two members to avoid. The first has refused the query before, and is used as a last resort. The
-    /// second is the leader if it must not be asked.
+    /// `last` names up to two members to skip:
+    ///
+    /// * The member that last refused the query. It is still used if no other member is ready.
+    /// * The leader, if it must not be asked.
     fn route_to_member(
         &mut self,
         group: GroupId,
@@ -250,8 +259,8 @@ impl Protocol {
         }
         let is_other = |node: &&NodeId| !last.contains(&Some(**node));
         let others = self.router.members(group).iter().filter(is_other).count();
-        // Only the most recent node that refused is avoided. Without this shift, the query could alternate between two
-        // nodes that both refuse.
+        // Shift the start as the failures add up. Only the last node that refused is skipped, so the query could
+        // otherwise alternate between two nodes that both refuse.
         let turn = turn.wrapping_add(tried / others.max(1));
         for at in 0..others {
             let position = turn.wrapping_add(at) % others;
@@ -266,9 +275,8 @@ impl Protocol {
             .map_or(Route::Wait, Route::sessionless)
     }
 
-    /// Returns the leader if it must not get the query, because the query should go to a follower. The leader is no
-    /// longer excluded once no follower is reachable, or the query has failed as many times (`tried`) as there are
-    /// followers.
+    /// Returns the leader if the query should avoid it and go to a follower. Returns `None` once no follower is
+    /// reachable, or once the number of failed attempts (`tried`) has reached the number of followers.
     fn excluded_leader(&self, group: GroupId, read_from: ReadFrom, tried: usize) -> Option<NodeId> {
         let leader = match read_from {
             ReadFrom::Followers => self.router.leader(group)?,
@@ -296,8 +304,11 @@ impl Protocol {
         connection
     }
 
-    /// Sends the waiting queries of a session, except those that are backing off. Called when the session is bound, has
-    /// had its turn at an overloaded leader, or stops waiting for the replica that it reads from.
+    /// Sends the waiting queries of a session, except those that are backing off. Called when the session:
+    ///
+    /// * is bound to the leader,
+    /// * has had its turn at an overloaded leader, or
+    /// * stops waiting for the replica that it reads from.
     pub(super) fn send_queries_of(&mut self, session: SessionKey) {
         for key in self.queries.of_session(session) {
             if !self.queries.is_paused(key) {

@@ -17,8 +17,10 @@ impl Protocol {
         self.ask_as(question, Strategy::default(), encode)
     }
 
-    /// Submits a query, like `ask`. `strategy` can bound the staleness of the answer, or let the query wait for a newer
-    /// log entry. For a query without a session, it also chooses the replica that should answer.
+    /// Submits a query, like `ask`, with the options in `strategy`.
+    ///
+    /// The strategy can bound the staleness of the answer, or else let the query wait for a newer log entry. For a
+    /// query without a session, the strategy also chooses the replica that should answer.
     pub fn ask_as(
         &mut self,
         question: Question,
@@ -35,7 +37,9 @@ impl Protocol {
     }
 
     /// Asks a replica for its group's [`Identity`](margay_wire::client::Identity). The request completes like a query.
-    /// The index of the completion is below `index` only if the group's log has not reached `index`.
+    ///
+    /// The request also checks whether the group's log has reached `index`. If the answer carries a lower index, the
+    /// log has not.
     pub fn identify(
         &mut self,
         (group, index): (GroupId, Index),
@@ -46,9 +50,11 @@ impl Protocol {
         self.ask_with(question, QueryKind::Identify(index), read_at, |_| {})
     }
 
-    /// Submits a command without a session (consistency level `None`). The command is not ordered with other commands.
-    /// It is resent until it is answered or its deadline passes, so it may be applied more than once. It completes like
-    /// a query.
+    /// Submits a *loose* command, which is a command without a session (consistency level `None`). It completes like a
+    /// query.
+    ///
+    /// The command is not ordered with other commands. It is resent until it is answered or its deadline passes, so it
+    /// may be applied more than once.
     pub fn submit_loose(
         &mut self,
         group: GroupId,
@@ -63,6 +69,7 @@ impl Protocol {
         })
     }
 
+    /// Stores a request of any kind and tries to send it. A request that is too large completes as refused.
     fn ask_with(
         &mut self,
         question: Question,

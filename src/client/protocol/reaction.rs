@@ -6,17 +6,17 @@ use margay_wire::Refusal;
 /// What a session does when one of its commands is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reaction {
-    /// Wait, then resend this command and all later ones. After a lasting lack of disk space, the session may give up
-    /// the command instead.
+    /// Wait, then resend this command and all later ones. If the group has lacked disk space for a long time, the
+    /// session may give up the command instead.
     Wait,
     /// Resend the commands, starting at this sequence number.
     Repeat(SequenceNumber),
-    /// The group will never accept the command. Send a skip (a no-op) under its sequence number, and complete the
-    /// command with the refusal.
+    /// Send a *skip* (a no-op) under the command's sequence number, because the group will never accept the command.
+    /// Then complete the command with the refusal.
     Skip,
-    /// The outcome is final. Complete the command with the refusal.
+    /// Complete the command with the refusal, because the outcome is final.
     Complete,
-    /// Look for the leader again, or end the session if the refusal says that it no longer exists.
+    /// Look for the leader again. If the refusal says that the session no longer exists, end the session instead.
     Rebind,
 }
 

@@ -1,9 +1,11 @@
-//! Binds a session to a *read replica*: a replica other than the leader that answers the session's queries and sends
-//! its events. The code also calls it the session's `reader`.
+//! Binds a session to a *read replica* (`reader` in names): a replica other than the leader that answers the session's
+//! queries and sends its events. *Events* are numbered messages from the state machine to the session.
 //!
-//! The session stays bound to the leader as well, for its commands. It leaves the read replica if the replica refuses
-//! its requests, stays silent, or falls behind with events. The leader serves the session whenever it has no read
-//! replica, so no call waits for a follower that is gone.
+//! The session stays bound to the leader as well, for its commands. The session leaves a read replica that refuses its
+//! requests, stays silent, or falls behind with events. While the session has no read replica, the leader serves it. So
+//! no call waits for a follower that is gone.
+//!
+//! `Rules::READERS` is the first protocol version that supports read replicas.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};
@@ -16,22 +18,21 @@ use margay_types::{GroupId, NodeId, Rules, SequenceNumber};
 use margay_wire::client::{self, Answer, Response};
 use margay_wire::{Code, WireError};
 
-/// How long the first queries of a session wait for its read replica, before they go to the leader. The code calls this
-/// wait the *hold*.
+/// The longest duration of the *hold*, in which the first queries of a session wait for a read replica. Afterwards they
+/// go to the leader.
 const HOLD_NS: u64 = 500_000_000;
 
-/// How long a session waits for the next event from its read replica, once it knows that more events exist. After that,
-/// it leaves the replica.
+/// How long a session waits for an event that is known to exist. If the read replica sends no event in this time, the
+/// session leaves it.
 const EVENT_TIMEOUT_NS: u64 = 500_000_000;
 
 /// How long a session avoids a read replica that it had to leave.
 ///
-/// The backoff between two attempts to find a replica also grows up to this time, or up to `retry_ns_max` if that is
-/// greater.
+/// This is also the longest backoff between two searches for a replica, unless `retry_ns_max` is greater.
 const AVOID_NS: u64 = 1_000_000_000;
 
-/// A replica answers `NotReady` until it has applied the entry that opened the session. After this many failed
-/// attempts, the session stops waiting for that, and avoids the replica.
+/// The number of failed attempts after which a session gives up on a replica that answers `NotReady`. A replica gives
+/// that answer until it has applied the entry that opened the session.
 const NOT_READY_COUNT_MAX: u32 = 5;
 
 /// The result of looking for a replica.
@@ -43,8 +44,8 @@ pub(super) enum ReplicaChoice {
 }
 
 impl Protocol {
-    /// Returns the node that currently answers a session's queries and sends its events, or `None` if the leader does
-    /// that.
+    /// Returns the node of the session's read replica, which answers its queries and sends its events. Returns `None`
+    /// while the leader serves the session.
     #[must_use]
     pub fn reads_at(&self, key: SessionKey) -> Option<NodeId> {
         Some(self.sessions.get(key)?.reader()?.node)
@@ -56,7 +57,7 @@ impl Protocol {
     }
 
     /// Called when a session has been bound to a leader. Leaves the read replica if that replica is now the leader, or
-    /// if the leader is too old to support read replicas. Then looks for a read replica if the session has none.
+    /// if the leader's version does not support read replicas. Then looks for a read replica if the session has none.
     pub(super) fn on_bound_to_leader(&mut self, key: SessionKey, leader: ConnectionId) {
         let (now_ns, node) = (self.now_ns, self.node_of(leader));
         let Some(reading) = self.reading(key) else {
@@ -71,6 +72,9 @@ impl Protocol {
         self.seek_reader(key);
     }
 
+    /// Runs the check that `check_reader_in` scheduled for `due_ns`, unless another check has replaced it. Leaves a
+    /// replica that has not answered the attach request, or whose events have stalled. Looks for a replica if the
+    /// session has none.
     pub(super) fn on_reader_timer(&mut self, key: SessionKey, due_ns: u64) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -89,6 +93,7 @@ impl Protocol {
         }
     }
 
+    /// Schedules `on_reader_timer` to run after `time_ns`. This replaces the check that was scheduled before.
     fn check_reader_in(&mut self, key: SessionKey, time_ns: u64) {
         let due_ns = self.now_ns + time_ns;
         if let Some(reading) = self.reading(key) {
@@ -106,8 +111,8 @@ impl Protocol {
         }
     }
 
-    /// Chooses a read replica according to the session's `ReadAt`, and asks to attach there. Does nothing for an
-    /// unbound session, because `on_bound_to_leader` calls this again once the session is bound.
+    /// Chooses a read replica according to the session's `ReadAt`, and sends it an attach request. Does nothing while
+    /// the session is not bound to a leader; `on_bound_to_leader` calls this function again.
     fn seek_reader(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;
@@ -153,14 +158,14 @@ impl Protocol {
         }
     }
 
-    /// Sets the timer that ends the wait of the session's first queries for a read replica.
+    /// Sets the timer that ends the hold (see `HOLD_NS`).
     fn arm_hold_timer(&mut self, key: SessionKey) {
         if let Some(due_ns) = self.reading(key).map(|it| it.holds_until_ns) {
             self.timers.insert((due_ns, Timer::Hold(key)));
         }
     }
 
-    /// Ends the wait of the session's first queries for a read replica, and sends them.
+    /// Ends the hold (see `HOLD_NS`), and sends the queries that waited.
     pub(super) fn end_hold(&mut self, key: SessionKey) {
         if let Some(reading) = self.reading(key) {
             reading.holds_until_ns = 0;
@@ -168,7 +173,8 @@ impl Protocol {
         }
     }
 
-    /// Chooses a member of the group according to `at`, and dials the candidates.
+    /// Chooses a member of the group according to `at`, and dials candidates that have no connection. For `Nearest`,
+    /// prefers the shortest round-trip time. Otherwise takes the first candidate whose connection has not failed.
     ///
     /// * `slot` selects one of the parallel connections to a shard.
     /// * `turn` selects the first candidate.
@@ -232,6 +238,7 @@ impl Protocol {
         self.check_reader_in(key, self.options.silence_ns);
     }
 
+    /// Handles a replica's answer to the request of `attach_to_reader`.
     pub(super) fn on_reader_answer(
         &mut self,
         connection: ConnectionId,
@@ -282,11 +289,10 @@ impl Protocol {
         Ok(())
     }
 
-    /// Records that the session's events up to `number` exist, as some answer has shown. A `number` of 0 only rechecks
-    /// the earlier records.
+    /// Records that the session's events up to `number` exist. Pass 0 to recheck without recording anything.
     ///
-    /// If the read replica has not sent these events yet, sets a timer. A stopped or stuck replica reports nothing, so
-    /// this timer is how the client detects it.
+    /// Sets a timer if the read replica has not sent all events that are known to exist. A stopped or stuck replica
+    /// reports nothing, so the client needs this timer to detect it.
     pub(super) fn expect_events(&mut self, key: SessionKey, number: u64) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -305,8 +311,8 @@ impl Protocol {
         }
     }
 
-    /// Leaves the read replica. The leader serves the session until another replica is found, and gets the unanswered
-    /// queries.
+    /// Leaves the read replica, and resends its unanswered queries to the leader. The leader serves the session until
+    /// another replica is found.
     pub(super) fn leave_reader(&mut self, key: SessionKey) {
         let Some(connection) = self.reading(key).and_then(|it| it.connection()) else {
             return;

@@ -1,14 +1,14 @@
 //! Renews sessions, so that the application knows whether a session is certainly still open.
 //!
-//! A deposed leader still answers keep-alives, so they prove nothing. A *renewal* is a keep-alive that the leader
-//! confirms only after a log entry has refreshed the session.
+//! The answer to an ordinary keep-alive does not prove that, because a deposed leader answers too. A *renewal* is a
+//! keep-alive that the leader confirms only after a log entry has refreshed the session.
 //!
 //! A confirmation is valid for 9/10 of the session timeout. That time counts from when the request was *sent*, because
-//! its answer may have been delayed anywhere. Afterwards the session is *suspended* until the next confirmation, which
-//! means that it may expire at any moment.
+//! the answer may have been delayed. Afterwards the session is *suspended*: it may expire at any moment. The next
+//! confirmation ends the suspension.
 //!
-//! The client does not conclude from a missing confirmation that the session has ended. Sessions expire by the group's
-//! clock, which stands still while the group has no leader.
+//! A suspended session has not necessarily ended. Sessions expire by the group's clock, which stands still while the
+//! group has no leader.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};
@@ -22,10 +22,10 @@ use margay_wire::client::{self, Answer, Open, Renew, Response};
 use margay_wire::{Code, Refusal, WireError};
 
 impl Protocol {
-    /// Returns the send time of this session's newest confirmed request. The group cannot expire the session until its
-    /// own clock has counted one session timeout from that time.
+    /// Returns when the client sent the newest request that has confirmed this session. The session cannot expire until
+    /// one session timeout after that time, as measured by the group's clock.
     ///
-    /// Returns `None` unless the session is open and has a [`Renewal`].
+    /// Returns `None` unless the session is open and uses renewals (see [`Renewal`]).
     #[must_use]
     pub fn confirmed_ns(&self, key: SessionKey) -> Option<u64> {
         let session = self.sessions.get(key)?;
@@ -33,15 +33,16 @@ impl Protocol {
         Some(session.renewals.as_ref()?.confirmed_ns())
     }
 
-    /// Returns the time from which the session is suspended, unless it is confirmed again. A suspended session may
-    /// expire at any moment. Returns `None` in the same cases as [`Self::confirmed_ns`].
+    /// Returns the time at which the session becomes suspended if no further confirmation arrives. A suspended session
+    /// may expire at any moment. Returns `None` in the same cases as [`Self::confirmed_ns`].
     #[must_use]
     pub fn suspension_ns(&self, key: SessionKey) -> Option<u64> {
         let timeout_ms = self.options.session_timeout_ms;
         Some(suspension_ns(self.confirmed_ns(key)?, timeout_ms))
     }
 
-    /// Returns the next session that has been confirmed or suspended since it was last returned.
+    /// Removes and returns one of the sessions that have been confirmed or suspended. A session is returned again after
+    /// its next confirmation or suspension.
     pub fn next_changed(&mut self) -> Option<SessionKey> {
         self.changed.pop_first()
     }
@@ -84,8 +85,8 @@ impl Protocol {
         let renew = Renew::new(attachment, renewals.pace == Renewal::Eager);
         let count = SequenceNumber::new(renewals.on_sent(self.now_ns, SEQUENCE_MASK));
         let number = RequestNumber::of_session(key, session, RequestKind::KeepAlive, count).pack();
-        // An older server does not know `Renew`, but repeating the open request confirms the session too. That costs a
-        // log entry each time.
+        // A server older than `Rules::READERS` does not know `Renew`. Repeating the open request confirms the session
+        // too, but costs a log entry each time.
         let (again, overflow) = (session.open_request(), session.overflow);
         let is_known = self.supports(connection, Rules::READERS);
         self.write(connection, |out| match is_known {
@@ -115,7 +116,7 @@ impl Protocol {
             let known = self.sessions.get(key).and_then(|it| it.identity);
             let known = known.map(|it| (it.session, it.incarnation));
             if known != Some((opened.session, opened.incarnation)) {
-                // The group had forgotten the session, so the repeated open request created a new session. That session
+                // The group had forgotten the session, so the repeated open request created a new one. The new session
                 // will expire, because it gets no keep-alives.
                 self.end_session(key, Refusal::UnknownSession);
                 return Ok(());
@@ -137,7 +138,8 @@ impl Protocol {
         Ok(())
     }
 
-    /// Handles a refused renewal. A temporary refusal is ignored, because the next renewal tries again anyway.
+    /// Handles a refused renewal. Ignores a temporary refusal, because the next renewal tries again anyway. Also
+    /// ignores a stale refusal, from an earlier connection or `epoch` of the session.
     fn on_renewal_refused(
         &mut self,
         key: SessionKey,

@@ -1,7 +1,8 @@
 //! Handles the responses to queries, and the deadlines of queries.
 //!
-//! An answer completes its query, but in a session it may first have to wait for the session's earlier commands and
-//! events. After a temporary refusal or a lost connection, the query is retried, possibly at another node.
+//! An answer completes its query. In a session, the answer is held until the session's earlier commands and events
+//! (messages from the state machine) have been delivered. After a temporary refusal or a lost connection, the query is
+//! retried, possibly at another node.
 
 use super::Protocol;
 use super::completion::{Completion, Outcome};
@@ -27,7 +28,7 @@ impl Protocol {
             slot: number.slot,
             generation: number.query_generation(),
         };
-        // Ignore the response if the query has since been withdrawn from this connection.
+        // Ignore the response if the query has completed, or no longer waits for this connection.
         let query = self.queries.get_mut(key);
         let Some(query) = query.filter(|it| it.sent_on == Some(connection)) else {
             return;
@@ -42,8 +43,8 @@ impl Protocol {
                 if !matches!(kind, QueryKind::Identify(_)) {
                     self.record_answer_index(group, response.head.index);
                 }
-                // The query should go to a follower, so the client must know which member is the leader. The answer
-                // does not say that, so the client may have to request the cluster's map.
+                // To send later queries to a follower, the client must know which member is the leader. The answer has
+                // only the term, so the client may have to request the cluster's map.
                 if read_at == ReadAt::Follower
                     && self.router.claim_leader_lookup(group, response.head.term)
                 {
@@ -55,9 +56,14 @@ impl Protocol {
         }
     }
 
-    /// Handles the answer to a query of the session `owner`. The answer is held until the session's commands up to
-    /// `behind`, and its events up to `events`, have been delivered. If the answer comes from an older state than an
-    /// earlier answer, the query is repeated.
+    /// Handles the answer to a query of the session `owner`. Retries the query if the answer reflects an older state
+    /// than the previous answer did.
+    ///
+    /// Otherwise delivers the answer, or holds it until these have been delivered:
+    ///
+    /// * the session's commands up to the number `behind`,
+    /// * its events up to the number `events`, and
+    /// * the answers that are already held.
     fn on_session_answer(
         &mut self,
         key: QueryKey,
@@ -137,9 +143,9 @@ impl Protocol {
         } else if refusal.code() == Code::UnknownGroup {
             self.on_group_absent(group, node);
         }
-        // The application may have required a minimum log index (`token_floors`), for which the replica is waiting. If
-        // a forced recovery of the group has discarded that entry, the wait may never end. A newer map of the cluster
-        // would show such a recovery.
+        // The replica may be waiting for a minimum log index that the application has required (`token_floors`). That
+        // wait may never end if an operator has forced the group to recover, and the entry was discarded. A newer map
+        // of the cluster would show such a recovery.
         if refusal.code() == Code::NotReady && self.token_floors.contains_key(&group) {
             self.want_map();
         }
@@ -158,14 +164,15 @@ impl Protocol {
         self.repeat_query_later(key, least_ns);
     }
 
-    /// Returns the session of a query, if the query was sent to that session's read replica (a replica other than the
-    /// leader that serves its queries).
+    /// Returns the session of a query, if the query was sent to that session's read replica. A read replica answers the
+    /// session's queries in place of the leader.
     fn reader_of(&mut self, key: QueryKey) -> Option<SessionKey> {
         let query = self.queries.get_mut(key)?;
         let (session, sent_on) = (query.session?, query.sent_on?);
         (self.sessions.get(session)?.reader()?.connection == sent_on).then_some(session)
     }
 
+    /// Resends a query after a backoff of at least `least_ns`. The first retry is immediate if `least_ns` is 0.
     fn repeat_query_later(&mut self, key: QueryKey, least_ns: u64) {
         let bounds = self.retry_bounds();
         let Some(query) = self.queries.get_mut(key) else {
@@ -221,7 +228,7 @@ impl Protocol {
         }
     }
 
-    /// Abandons the queries whose deadline has passed. Returns the earliest deadline of the others.
+    /// Abandons the queries whose deadline has passed. Returns the earliest deadline of the others, or `u64::MAX`.
     pub(super) fn expire_queries(&mut self) -> u64 {
         let mut earliest_ns = u64::MAX;
         for key in self.queries.keys() {

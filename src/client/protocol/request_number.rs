@@ -6,21 +6,16 @@
 //!   │ kind │   slot    │ generation │ epoch │  sequence │
 //! ```
 //!
-//! The *slot* and the *generation* identify a session or a query: the slot is its position in a table, and the
-//! generation counts the reuses of that slot. The *epoch* of a session changes whenever the session rebinds or resends,
-//! so that stale refusals can be ignored. The *sequence* is the sequence number of a command.
+//! * The *slot* is the position of a session or a query in its table.
+//! * The *generation* counts the reuses of that slot.
+//! * The *epoch* changes whenever the session rebinds to a leader or resends, so that stale refusals can be ignored.
+//! * The *sequence* is the sequence number of a command.
 //!
-//! Some kinds of request use the fields differently:
+//! Only the low bits of a generation and of a sequence number fit. That is enough to tell a session's requests in
+//! flight apart. The slot of a query, however, may be reused hundreds of times while a slow node still works on an old
+//! answer. So a query stores its whole generation, and uses the epoch and sequence fields for the higher bits.
 //!
-//! * `Bind` with a nonzero sequence attaches a session to a replica for reading, and not to the leader.
-//! * `KeepAlive` with a nonzero sequence is a renewal, which the leader confirms through the log.
-//! * `Listen` subscribes to events, and its sequence is the number of that subscription.
-//! * `Map` with a nonzero slot is a probe, which asks who leads a group.
-//!
-//! Only the low bits of generations and sequence numbers fit. That is enough for sessions, because far fewer values are
-//! in flight at a time. The slot of a query, however, may be reused hundreds of times while a slow node still works on
-//! an old answer. So the number of a query holds its whole generation, which extends into the epoch and sequence
-//! fields.
+//! Some other kinds of request also use the fields differently (see `RequestKind`).
 
 use crate::protocol::keys::SessionKey;
 use crate::protocol::state::session::Session;
@@ -29,12 +24,17 @@ use margay_types::SequenceNumber;
 /// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestKind {
+    /// Opens a session, or attaches it to a connection. With a nonzero sequence, it attaches the session to a replica
+    /// for reading, and not to the leader.
     Bind = 1,
     Command = 2,
     Close = 3,
     Query = 4,
+    /// Keeps sessions alive. With a nonzero sequence, it is a *renewal*, which the leader confirms through the log.
     KeepAlive = 5,
+    /// Requests the map of the cluster. With a nonzero slot, it is a *probe* instead, which asks who leads a group.
     Map = 6,
+    /// Subscribes to a session's events. The sequence is the number of that subscription.
     Listen = 7,
 }
 
@@ -53,6 +53,7 @@ pub(crate) const SLOT_MASK: u32 = (1 << 22) - 1;
 pub(crate) const GENERATION_MASK: u32 = 0xff;
 pub(crate) const SEQUENCE_MASK: u64 = (1 << 23) - 1;
 
+// The low bits of a sequence number must identify one command in a session's window of up to 65,535 commands.
 const _: () = assert!(
     SEQUENCE_MASK > 2 * 65_535,
     "a window is found by its low bits"
@@ -75,7 +76,7 @@ impl RequestNumber {
         }
     }
 
-    /// Returns a number whose other fields are all zero, for a request that belongs to no single session or query.
+    /// Returns a number in which only the kind is set, for a request that belongs to no single session or query.
     pub(crate) const fn plain(kind: RequestKind) -> Self {
         Self {
             kind,
@@ -113,7 +114,7 @@ impl RequestNumber {
         rest << 16 | u32::from(self.epoch) << 8 | self.generation
     }
 
-    /// Unpacks a request number. Returns `None` if its kind is invalid, so that this client cannot have created it.
+    /// Unpacks a request number. Returns `None` if its kind is invalid.
     pub(crate) fn unpack(number: u64) -> Option<Self> {
         let kind = match number >> 61 {
             1 => RequestKind::Bind,

@@ -1,7 +1,8 @@
 //! Runs the timers for retries, keep-alives, silent connections and deadlines.
 //!
-//! Commands and queries have many deadlines, which rarely pass, so they get no individual timers. Instead, one lower
-//! bound says when to check all deadlines, and each check computes the next bound.
+//! Commands and queries have many deadlines, which rarely pass, so they get no individual timers. Instead,
+//! `deadline_ns` holds a lower bound of all deadlines. When that time comes, the client checks them all, and computes
+//! the next bound.
 
 use super::Protocol;
 use super::completion::Completion;
@@ -13,7 +14,7 @@ use crate::protocol::state::timer::Timer;
 use margay_wire::client::{Attachment, KeepAlive, KeepAliveItem};
 
 impl Protocol {
-    /// Returns the latest time for the next call of [`Self::on_time`], or `u64::MAX` if nothing is scheduled.
+    /// Returns the time by which [`Self::on_time`] must be called, or `u64::MAX` if nothing is scheduled.
     #[must_use]
     pub fn due_ns(&self) -> u64 {
         let timer_ns = self.timers.first().map_or(u64::MAX, |(due_ns, _)| *due_ns);
@@ -52,6 +53,7 @@ impl Protocol {
         }
     }
 
+    /// Abandons the overdue queries, and reports the overdue commands as pending. Computes the next `deadline_ns`.
     fn report_overdue(&mut self) {
         let now_ns = self.now_ns;
         let mut earliest_ns = self.expire_queries();
@@ -74,6 +76,8 @@ impl Protocol {
         self.deadline_ns = earliest_ns;
     }
 
+    /// Dials a link whose backoff has ended, if a session waits for it, a query waits to be sent, or a map of the
+    /// cluster is needed.
     fn on_dial_timer(&mut self, link: u32) {
         let is_wanted = self
             .links
@@ -87,7 +91,7 @@ impl Protocol {
     }
 
     /// Checks how long a connection has been silent. After `PROBE_AFTER_NS`, asks other nodes whether there is a new
-    /// leader. After `silence_ns`, closes the connection.
+    /// leader. After `silence_ns`, closes the connection. `fires_ns` is the time for which the timer was set.
     fn on_silence_timer(&mut self, connection: ConnectionId, fires_ns: u64) {
         let (now_ns, silence_ns) = (self.now_ns, self.options.silence_ns);
         let Some(link) = self.link_mut(connection) else {
@@ -111,7 +115,6 @@ impl Protocol {
             }
             return;
         };
-        // `asked_at_ns` is the start of the silence, whether or not a request was sent at that moment.
         let silent_ns = now_ns - asked_at_ns;
         if silent_ns >= silence_ns {
             return self.hang_up(connection, "no answer for too long");
@@ -127,14 +130,13 @@ impl Protocol {
         ));
     }
 
-    /// Returns whether a map request, a query or a session's bind request (to open or attach the session) waits for an
-    /// answer on this connection.
+    /// Returns whether a map request, a query or a bind request (to open or attach a session) waits for an answer on
+    /// this connection.
     ///
-    /// Received bytes end a connection's silence, and normally only the next send starts to measure it again. If one of
-    /// these answers is still missing, no send may follow, so the caller restarts the measurement itself. Sessions that
-    /// are already attached need no such help, because their keep-alives restart it.
+    /// Any received bytes stop the measurement of silence, and normally the next send restarts it. While the client
+    /// waits for one of these answers, it may have nothing more to send. So `on_silence_timer` restarts the measurement
+    /// itself. Commands need no such check, because the keep-alives of their session restart it.
     fn is_awaited(&self, connection: ConnectionId) -> bool {
-        // Whether the session waits for the answer to its bind request on this connection.
         let is_asked = |key| {
             let session = self.sessions.get(key);
             session.is_some_and(|session| session.binding == Binding::Asked(connection))

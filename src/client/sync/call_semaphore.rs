@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The number of bytes that one permit covers. A call takes its size divided by this number, rounded up, and at least
-/// one permit. So one semaphore enforces the limits on both the bytes and the number of waiting commands.
+/// The number of bytes that one permit covers. A call takes enough permits to cover its size, and at least one. So one
+/// semaphore limits both the bytes and the number of waiting commands.
 const PERMIT_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
 
 /// A fixed number of permits, and the queue of calls that wait for them.
@@ -66,7 +66,8 @@ impl CallSemaphore {
     }
 
     /// Blocks until the permits for a call of `bytes` bytes are free, and takes them. `until_ns` is the deadline of the
-    /// call. Gives up and returns `None` after nine tenths of the remaining time, which leaves a tenth for the answer.
+    /// call. Returns `None` if the wait has used up nine tenths of the time to that deadline. The last tenth is
+    /// reserved for the server's answer.
     pub(super) fn acquire(&self, bytes: usize, until_ns: u64) -> Option<CallPermit<'_>> {
         let permits = bytes.div_ceil(PERMIT_BYTES).clamp(1, self.count);
         let now_ns = now_ns();
@@ -143,7 +144,7 @@ mod tests {
         assert!(semaphore.acquire(0, 0).is_some());
     }
 
-    /// Tries again with more time, because a busy machine may wake the thread late.
+    /// The test tries longer deadlines if a short one fails, because a busy machine may wake the thread late.
     #[test]
     fn a_call_without_a_turn_ends_while_there_is_time_for_an_answer() {
         let semaphore = CallSemaphore::with_permits(1);
@@ -155,7 +156,7 @@ mod tests {
         assert!([50, 500, 5_000].into_iter().any(leaves_time));
     }
 
-    /// Otherwise small calls could overtake a large one forever.
+    /// Without this order, small calls could overtake a large call forever.
     #[test]
     fn a_large_call_has_its_turn_before_those_that_came_later() {
         let semaphore = CallSemaphore::with_permits(2);

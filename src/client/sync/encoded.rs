@@ -10,8 +10,10 @@ use margay_types::OperationId;
 use margay_wire::client::QueryLevel;
 
 impl Session<AnyMachine> {
-    /// Sends an encoded query and returns the encoded answer. In an [`OwnSession`](super::OwnSession), this works like
-    /// [`Self::ask`]. In a shared session, it works like [`Self::read`], which opens no session.
+    /// Sends an encoded query and returns the encoded answer.
+    ///
+    /// On an [`OwnSession`](super::OwnSession), this works like [`Self::ask`], and sends the query in that session. On
+    /// any other handle, it works like [`Self::read`], and needs no session.
     ///
     /// # Errors
     /// Fails in the same cases as `ask` or `read`.

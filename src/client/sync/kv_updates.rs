@@ -9,10 +9,10 @@ use core::future::poll_fn;
 use core::time::Duration;
 
 impl KvWatcher {
-    /// Waits for at most `timeout` for the next update. Returns `None` if no update arrives in that time.
+    /// Waits up to `timeout` for the next update. Returns `None` if no update arrives in that time.
     ///
     /// # Errors
-    /// Fails if the watch has ended. Only the first error gives the reason.
+    /// Fails if the watch has ended. The first error gives the reason, and later calls fail with `SessionClosed`.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Update>, WatchError> {
         next_within(timeout, poll_fn(|context| self.updates.poll_next(context)))
     }

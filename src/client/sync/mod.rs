@@ -22,6 +22,7 @@
 //! thread, which keeps the sessions alive.
 
 mod call_semaphore;
+// The files in `handles` are compiled twice: here, and as part of the Tokio client.
 #[path = "../handles/calls.rs"]
 mod calls;
 #[path = "../handles/client.rs"]

@@ -1,4 +1,5 @@
-//! The methods of `OwnSession` that are specific to the blocking client.
+//! The methods of `OwnSession` that are specific to the blocking client. An `OwnSession` is a session that a program
+//! opens for its exclusive use.
 
 use super::own_session::OwnSession;
 use crate::calls::answer::wait_within;
@@ -24,16 +25,16 @@ impl<M: Machine> OwnSession<M> {
         wait_within(timeout, self.own.status.ended())
     }
 
-    /// Submits a command, and returns a handle to its outcome without waiting. Commands are applied in the order of
-    /// their submission, but a command that fails does not stop the later ones. If too many of the session's commands
-    /// are waiting to be sent, `submit` succeeds and the returned call fails with `QueueFull`.
+    /// Submits a command without waiting, and returns a `Call` on which to wait for the outcome. Commands are applied
+    /// in the order of their submission. A command that fails does not stop the later ones.
     ///
-    /// If waiting for the returned call gives `Fate::UnderWay`, the outcome is not known yet. You can then wait again,
-    /// for as long as the session is open.
+    /// * If too many of the session's commands are waiting to be sent, the `Call` fails with `QueueFull`.
+    /// * If waiting on the `Call` gives `Fate::UnderWay`, the outcome is not known yet. You can wait again, for as long
+    ///   as the session is open.
     ///
     /// # Errors
-    /// Fails if the session or the client has ended, if the command cannot be encoded, or if the client's request queue
-    /// is full. The command was then not accepted.
+    /// Fails without submitting the command if the session or the client has ended, or if the command cannot be
+    /// encoded. Also fails if the queue of requests to the client's background thread is full.
     pub fn submit<C: Command<M>>(&self, command: &C) -> Result<Call<C::Output>, ClientError> {
         if let SessionState::Ended(why) = self.state() {
             return Err(ClientError::Refused(why));
@@ -42,11 +43,15 @@ impl<M: Machine> OwnSession<M> {
             .submit(&mut self.client.driver().clone(), command)
     }
 
-    /// Cancels a submitted command. The call then fails with `Refused(Skipped)`, or returns the command's output if the
-    /// cancellation came too late. Wait for the call to learn the outcome. If that gives `Fate::UnderWay`, wait again.
+    /// Tries to cancel a submitted command. Wait on `call` to learn the outcome:
+    ///
+    /// * `Refused(Skipped)` means that the command was cancelled.
+    /// * The command's output means that the cancellation came too late.
+    /// * `Fate::UnderWay` means that the outcome is not known yet, so wait again.
     ///
     /// # Errors
-    /// Returns `NotReached` if the client has ended, and `QueueFull` if the client's request queue is full.
+    /// Returns `NotReached` if the client has ended, and `QueueFull` if the queue of requests to the client's
+    /// background thread is full.
     pub fn give_up<O>(&self, call: &Call<O>) -> Result<(), ClientError> {
         self.typed()
             .give_up(&mut self.client.driver().clone(), call)
@@ -61,6 +66,7 @@ impl<M: Machine> OwnSession<M> {
         self.typed().close(&mut self.client.driver().clone())
     }
 
+    /// Returns the lower-level handle to this session, which sends typed commands to the background thread.
     fn typed(&self) -> typed::Session<M> {
         typed::Session::of(self.group, self.own.key)
     }

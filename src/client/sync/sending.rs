@@ -1,6 +1,9 @@
 //! Passes the calls of a `Session` to the blocking driver, the thread that owns the client's connections.
 //!
-//! The methods are `async` only because their caller, `handles/calls.rs`, is shared with the Tokio client. They block
+//! A `Session` handle uses either the *shared* session of its group, or the exclusive session of an `OwnSession`. A
+//! parameter `until_ns` is a deadline, and a `Fate` is the outcome of a call.
+//!
+//! The methods are `async` only because their caller, `handles/calls.rs`, is also used by the Tokio client. They block
 //! the calling thread, so their futures complete on the first poll.
 
 use super::call_semaphore::CallPermit;
@@ -36,6 +39,7 @@ impl<M: Machine> Session<M> {
         permit.ok_or(ClientError::TimedOut)
     }
 
+    /// Returns the session of this handle. Opens the shared session if necessary.
     pub(super) async fn open_until(&self, until_ns: u64) -> Result<OpenSession, ClientError> {
         let (sessions, driver) = (self.client.sessions(), self.client.driver());
         match &self.own {
@@ -44,13 +48,14 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// Forgets the shared session `ended`, so that the next call opens a new one. Fails if this handle belongs to an
-    /// `OwnSession`, which is never reopened.
+    /// Forgets the shared session `ended`, so that the next call opens a new one. Fails for an `OwnSession`, which is
+    /// never reopened.
     pub(super) async fn forget_ended(&self, ended: SessionKey) -> Result<(), ClientError> {
         self.client.sessions().forget_ended(self.group, ended);
         self.own_session_error().map_or(Ok(()), Err)
     }
 
+    /// Sends a command in `session`, and waits for its outcome. `extra` can request a second result besides the output.
     pub(super) async fn send_command(
         &self,
         session: &OpenSession,
@@ -65,6 +70,7 @@ impl<M: Machine> Session<M> {
         call.map_or_else(Fate::NotSent, |mut call| call.wait(Duration::MAX))
     }
 
+    /// Sends a *loose* command, which has no session, and waits for its outcome.
     pub(super) async fn send_loose(
         &self,
         operation: OperationId,
@@ -88,6 +94,7 @@ impl<M: Machine> Session<M> {
         driver.query_fate(self.group, session, operation, level, bytes, until_ns)
     }
 
+    /// Returns a reader for the events that the state machine sends to `session`.
     pub(super) async fn listen(
         &self,
         session: &OpenSession,

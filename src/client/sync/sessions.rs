@@ -2,6 +2,8 @@
 //!
 //! The handles of a client share one session in each group. That session is opened by the first call that needs it. A
 //! program can also open an `OwnSession` for its exclusive use. An `OwnSessionGuard` keeps such a session open.
+//!
+//! `Client` in this file is the handle to the client's background thread.
 
 use super::call_semaphore::CallSemaphore;
 use crate::calls::status::SessionStatus;
@@ -30,7 +32,7 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// Returns the shared session of a group, and opens it if there is none.
+    /// Returns the shared session of a group, and opens it if there is none. `until_ns` is the deadline.
     pub(super) fn open(
         &self,
         client: &Client,
@@ -47,7 +49,7 @@ impl Sessions {
         if let Some(session) = *lock(&slot.session) {
             return Ok(session);
         }
-        // Keep the original deadline, because waiting for `open_lock` has used up part of the timeout.
+        // Use the caller's deadline and not a fresh timeout, because waiting for `open_lock` has used up some time.
         let session = client.until(until_ns).open(group)?;
         *lock(&slot.session) = Some(session);
         Ok(session)

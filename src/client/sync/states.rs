@@ -1,5 +1,4 @@
-//! The methods of the blocking client that wait for a state change of the client, a lock or a lease, and the method
-//! that closes the client.
+//! The blocking methods that wait for a client, a lock or a lease to change its state. Also holds `Client::close`.
 
 use super::client::Client;
 use super::lease_guard::LeaseGuard;
@@ -20,7 +19,8 @@ impl Client {
         wait_within(timeout, other).unwrap_or(from)
     }
 
-    /// Closes the client's sessions after all earlier calls, and shuts the client down for all its handles.
+    /// Closes the client's sessions once their earlier calls are done. Then shuts the client down, including all its
+    /// clones and handles.
     ///
     /// # Errors
     /// Returns `TimedOut` if a group did not confirm in time that a session was closed. That session then expires after
@@ -31,8 +31,8 @@ impl Client {
 }
 
 impl LockGuard {
-    /// Waits for at most `timeout` until the state of the lock is `Doubtful` or `Lost`. Returns that state, or `None`
-    /// if the state is still `Held`.
+    /// Waits up to `timeout` until the lock is `Doubtful` (it may soon be lost) or `Lost`. Returns that state, or
+    /// `None` if the lock is still `Held`.
     #[must_use]
     pub fn doubted(&self, timeout: Duration) -> Option<LockState> {
         answer::wait(self.until_doubt(timeout))

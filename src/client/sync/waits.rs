@@ -1,8 +1,7 @@
-//! Provides the functions with which the code in `handles` waits and spawns background work. That code is shared by the
-//! blocking and the Tokio client.
+//! The blocking versions of the functions that the folder `handles` uses to wait and to spawn background work.
 //!
-//! The versions here block the calling thread, so they need no async runtime. `asynchronous/waits.rs` has the Tokio
-//! versions.
+//! The code in `handles` is async, and is compiled for both the blocking and the Tokio client. The versions here block
+//! the calling thread, so they need no async runtime. `asynchronous/waits.rs` has the Tokio versions.
 
 use crate::calls::answer::{wait, wait_within};
 use crate::error::ClientError;
@@ -11,8 +10,8 @@ use core::task::{Context, Poll};
 use margay_types::GroupId;
 use std::time::Duration;
 
-/// Wraps a call that blocks in this client but is async on Tokio, so that shared code can `.await` it in both. Here the
-/// call has already returned, so its result becomes a ready future.
+/// Wraps the result of a blocking call in a ready future. The same call is async in the Tokio client, so the shared
+/// code can write `awaitable(call).await` for both.
 pub(super) use core::future::ready as awaitable;
 
 /// Takes an `impl` block of public `async fn`s, and turns each into a plain `fn` that blocks until its body completes.
@@ -32,6 +31,7 @@ macro_rules! public_calls {
 }
 pub(super) use public_calls;
 
+/// Waits for `future`, or returns `None` after `timeout`.
 pub(super) async fn within<F: Future>(timeout: Duration, future: F) -> Option<F::Output> {
     wait_within(timeout, future)
 }
@@ -44,8 +44,8 @@ pub(super) async fn poll_within<T>(
     wait_within(timeout, poll_fn(poll))
 }
 
-/// Runs `work` in a new thread called `name`. The thread is detached, so `work` must end by itself when its owner is
-/// dropped. `group` appears only in the error if the thread cannot be started.
+/// Runs `work` in a new thread called `name`. The thread is detached, so `work` must end by itself once it is no longer
+/// needed. `group` is used only for the error message.
 pub(super) fn spawn(
     name: &str,
     group: GroupId,

@@ -33,18 +33,18 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// Waits for at most `timeout` for the next update. Returns `None` if no update arrives in that time.
+    /// Waits up to `timeout` for the next update. Returns `None` if no update arrives in that time.
     ///
     /// # Errors
-    /// Fails if the watch has ended. Only the first error gives the reason.
+    /// Fails if the watch has ended. The first error gives the reason, and later calls fail with `SessionClosed`.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Update>, WatchError> {
         next_within(timeout, poll_fn(|context| self.updates.poll_next(context)))
     }
 
     /// Returns whether the watch has caught up and is in contact with all its groups. A cache should check this before
-    /// it serves a read. Even if this returns `true`, some changes may still be waiting to be returned by `next`.
+    /// it serves a read. Even if this returns `true`, `next` may still have changes to return.
     ///
-    /// This method reads the clock, so its result is correct even immediately after the process was paused.
+    /// The check reads the clock, so it notices a lost contact even immediately after the process was paused.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.updates.is_current()
@@ -65,6 +65,8 @@ impl Iterator for Watcher {
     }
 }
 
+/// Waits up to `timeout` for the next item of a watch. Returns `Ok(None)` after the timeout, and `SessionClosed` if the
+/// watch has no more items.
 pub(super) fn next_within<U>(
     timeout: Duration,
     next: impl Future<Output = Option<Result<U, WatchError>>>,

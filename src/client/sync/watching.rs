@@ -10,20 +10,18 @@ use core::future::poll_fn;
 use margay_resources::map::Map;
 
 impl Keyspace<Map> {
-    /// Starts a watch, and returns once it is registered in all groups that hold the watched keys. The watch uses a
-    /// separate session and a thread for each group.
+    /// Starts a watch, and returns once it is registered in all groups that hold the watched keys. For each of these
+    /// groups, the watch has its own session and thread. Once started, the watch survives outages of the cluster.
     ///
     /// # Errors
-    /// Returns a [`WatchError`] if the watch cannot be started. Once started, the watch survives outages of the
-    /// cluster.
+    /// Returns a [`WatchError`] if the watch cannot be started.
     pub fn watch(&self, options: WatchOptions) -> Result<Watcher, WatchError> {
         let groups = options.groups(&self.slots);
         let updates = UpdateReceiver::new(&options, &groups)?;
         for group in groups {
             let access = Session::<Map>::new(self.client.clone(), group);
             let follower = GroupWatchTask::new(access, &options, &updates);
-            // The thread ends when `updates` is dropped. If the thread is blocked in a call then, it ends after that
-            // call.
+            // The thread ends when `updates` is dropped, but first finishes any call in which it is blocked.
             spawn("margay-watch", group, follower.run())?;
         }
         wait(poll_fn(|context| updates.poll_begun(context)))?;

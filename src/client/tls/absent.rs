@@ -1,5 +1,5 @@
-//! Replaces the TLS module when the feature `tls` is off. These types have no values, so the code that uses them needs
-//! no `cfg` attributes.
+//! Stands in for the TLS module when the feature `tls` is off, so that its callers compile without `cfg` attributes.
+//! The types are empty enums, so their methods can never be called on a value.
 
 #[derive(Clone, Debug)]
 pub(crate) enum Tls {}

@@ -4,16 +4,17 @@ use margay_tls::{FileError, Files, Store, Stream, Usage};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+/// The configuration that `set_default` has set.
 static DEFAULT: Mutex<Option<Tls>> = Mutex::new(None);
 
-/// Sets the default TLS configuration of the process. It applies to all clients that are created from now on without a
-/// configuration of their own, and to the requests of the module `operator`.
+/// Sets the default TLS configuration of the process. Clients that are created afterwards use it, unless they have
+/// their own. The requests of the module `operator` use it too.
 pub fn set_default(tls: Option<Tls>) {
     *DEFAULT.lock().expect("nobody panics with it") = tls;
 }
 
-/// Returns the certificate store of the default configuration. A server that also acts as a client uses it to monitor
-/// the expiry of its certificates.
+/// Returns the certificate store of the default configuration. A server that also acts as a client uses the store to
+/// monitor when its certificates expire.
 #[doc(hidden)]
 #[must_use]
 pub fn default_store() -> Option<Arc<Store>> {
@@ -29,6 +30,7 @@ pub struct Tls {
     store: Arc<Store>,
     /// Whether `channel` reloads the files. It is `false` if the owner of the store reloads them.
     reloads: bool,
+    /// Whether a connection may fall back to plain text (see `or_plain`).
     is_optional: bool,
 }
 
@@ -50,8 +52,8 @@ impl Tls {
         })
     }
 
-    /// Creates the configuration for a node that acts as a client of other nodes. The node itself decides when to
-    /// reload the files, and whether they are valid.
+    /// Creates the configuration for a node that acts as a client of other nodes. Unlike `new`, it leaves reloading and
+    /// validating the files to the node, which owns `store`.
     #[doc(hidden)]
     #[must_use]
     pub const fn of_node(store: Arc<Store>) -> Self {
@@ -95,20 +97,20 @@ impl Tls {
 pub(crate) struct Channel {
     stream: Stream,
     is_optional: bool,
-    /// Whether the server's certificate is not that of a Margay node. Such a server gets none of the data that was
-    /// queued during the handshake.
+    /// Whether the server's certificate is not that of a Margay node. Such a server gets no application data, not even
+    /// data that was queued during the handshake.
     is_impostor: bool,
 }
 
 impl Channel {
-    /// Decrypts received bytes, and appends the plaintext to `plain`. After an error, `send` may have a TLS alert for
-    /// the node.
+    /// Decrypts received bytes, and appends the plaintext to `plain`. After an error, a TLS alert may be pending, which
+    /// the next `send` emits.
     pub(crate) fn receive(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), String> {
         let (was_handshaking, before) = (self.is_handshaking(), plain.len());
         let received = self.stream.receive(bytes, plain);
         if was_handshaking && !self.is_handshaking() {
-            // Checking the host name is not enough. An etcd proxy or a web server on the same host also has a
-            // certificate for that name.
+            // Require a certificate that names a Margay cluster. Checking the host name is not enough, because an etcd
+            // proxy or a web server on the same host also has a certificate for that name.
             self.is_impostor = !self.stream.remote().is_ok_and(|it| it.cluster().is_some());
         }
         if self.is_impostor {
@@ -128,6 +130,7 @@ impl Channel {
         }
     }
 
+    /// Returns whether TLS records are pending, which `send` would emit.
     pub(crate) fn wants_send(&self) -> bool {
         !self.is_impostor && self.stream.wants_send()
     }
@@ -136,8 +139,8 @@ impl Channel {
         self.stream.is_handshaking()
     }
 
-    /// Returns whether to retry in plain text after this connection has ended. That requires `or_plain`, and that the
-    /// node has sent no TLS data.
+    /// Returns whether to retry in plain text after this connection has ended. That is allowed only with `or_plain`,
+    /// and only if the node has sent no TLS data.
     pub(crate) const fn may_fall_back(&self) -> bool {
         self.is_optional && !self.stream.has_received()
     }

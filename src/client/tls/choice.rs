@@ -12,7 +12,7 @@ use std::str::FromStr;
 pub enum Mode {
     /// Never use TLS, even if certificate files are given.
     Off,
-    /// Use TLS, except with nodes that have none: see [`Tls::or_plain`].
+    /// Use TLS, but fall back to plain text with nodes that have no TLS. See [`Tls::or_plain`].
     Prefer,
     /// Always use TLS. This is the default if certificate files are given.
     Require,
@@ -38,7 +38,8 @@ pub enum ChoiceError {
     /// The variable `MARGAY_TLS` has this invalid value.
     #[error("MARGAY_TLS is `{0}`: it must be require, prefer or off")]
     Mode(String),
-    /// A required file is not given. The fields are the names of its option and of its environment variable.
+    /// A required file is not given. The fields name the command-line option and the environment variable that can give
+    /// it.
     #[error("TLS needs {0}, or {1}")]
     Missing(&'static str, &'static str),
     /// A file is unreadable or invalid.

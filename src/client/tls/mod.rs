@@ -9,8 +9,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! After a call of [`set_default`], all other ways to connect use TLS too, and so do the functions of
-//! [`operator`](crate::operator).
+//! Alternatively, [`set_default`] sets a configuration for the whole process. Clients that are created without a
+//! configuration then use it, and so do the functions of [`operator`](crate::operator).
 
 mod channel;
 mod choice;
@@ -20,8 +20,8 @@ pub use channel::{Tls, default_store, set_default};
 pub use choice::{Choice, ChoiceError, Mode};
 pub use margay_tls::FileError;
 
-/// Returns whether the reason text of an error reports a TLS failure, in which one side has rejected the other.
-/// Retrying does not help in that case.
+/// Returns whether an error message says that one side of a TLS connection has rejected the other. Retrying does not
+/// help in that case.
 #[must_use]
 pub fn is_refusal(reason: &str) -> bool {
     reason.contains(margay_tls::PREFIX)

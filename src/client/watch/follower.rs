@@ -1,21 +1,19 @@
-//! The background task or thread that fetches the changes to the watched keys of a `map` from one group.
+//! Defines `GroupWatchTask`, the background task that follows the changes to the watched keys of a `map` in one group.
+//! In the blocking client, the task is a thread.
 //!
-//! It is called a *follower* because it follows the changes. It is unrelated to Raft's followers. The map reports
-//! changes as events, but events can be lost and sessions can expire. In either case, the follower opens a new session,
-//! and uses queries to catch up:
+//! The map reports changes as events, but events can be lost and sessions can expire. So the task repeats these steps,
+//! and returns to the first after each interruption:
 //!
-//! ```text
-//!   open a session ──> register the watch ──> fetch missed changes ──> forward events ── interrupted, or reset ──┐
-//!         ^──────────────────────────────────────────────────────────────────────────────────────────────────────┘
-//! ```
+//! * Open a session, and register the watch.
+//! * Fetch the missed changes with queries.
+//! * Forward the events.
 //!
-//! Each change has a *version*, which is derived from its log index. The follower sends changes to the program in the
-//! order of their versions. It can therefore resume from the version of the last change that it sent, because all
-//! unsent changes have later versions. If a query finds a change that was made after the watch was registered, the
-//! follower skips that change, because an event will deliver it.
+//! Each change has a *version*, which is derived from its log index. The task sends changes to the program in the order
+//! of their versions, so it can resume from the last version that it sent. The queries may also find changes that were
+//! made after the registration. The task skips those, because events will deliver them.
 //!
-//! If the follower cannot determine what has changed, it *resets* the watch. That starts a new *round*, in which the
-//! followers of all groups send the current values of all watched keys.
+//! If the task cannot determine what has changed, it *resets* the watch. That starts a new *round*, in which the tasks
+//! of all groups send the current values of all watched keys.
 
 use super::group_access::{GroupAccess, History};
 use super::missed_changes::MissedChanges;
@@ -33,17 +31,17 @@ use margay_resources::map::{Change, Get, List, NotWatched};
 use margay_wire::Refusal;
 use std::collections::BTreeMap;
 
-/// How long a follower waits for an event before it asks the group for its current version. That keeps the position of
-/// an idle watch recent. The map forgets old deletions, so a watch could not resume from a very old version.
+/// How long a task waits for an event before it asks the group for its current version. Without that query, an idle
+/// watch would keep an old version. It might then be unable to resume, because the map forgets old deletions.
 pub(crate) const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The delay before a follower opens a new session after an interruption.
+/// The delay before a task opens a new session after an interruption.
 pub(crate) const REOPEN_DELAY: Duration = Duration::from_millis(100);
 
 /// Large values that were fetched before their events arrived. Maps each key to the version and the value.
 type PrefetchedValues = BTreeMap<Vec<u8>, (u64, Vec<u8>)>;
 
-/// The reason why a follower abandons its current session.
+/// The reason why a task abandons its current session.
 enum StopReason {
     RoundOver,
     Interrupted(Interruption),
@@ -67,12 +65,12 @@ pub(crate) struct GroupWatchTask<L> {
     access: L,
     options: WatchOptions,
     sender: UpdateSender,
-    /// The version from which the follower resumes. Each change up to this version was sent to the program, or precedes
-    /// the start of the watch. `None` if the watch starts at the current version, until the group has reported that
-    /// version.
+    /// The version from which the task resumes. The program needs no further changes up to this version. For a watch
+    /// that starts at the current version, this is `None` until the watch is registered.
     known: Option<u64>,
-    /// The history to which the version `known` belongs, if the follower has learned it. A `History` identifies a group
-    /// and its last forced recovery. Versions can be compared only within one history.
+    /// The history of the version `known`, if the task has learned it. A `History` identifies a group and its last
+    /// *forced recovery*, in which an operator may have discarded committed entries. Versions can be compared only
+    /// within one history.
     history: Option<History>,
     /// Whether the watch has been registered in this group at least once.
     has_begun: bool,
@@ -159,8 +157,10 @@ impl<L: GroupAccess> GroupWatchTask<L> {
             .await
     }
 
-    /// Returns why the watch cannot resume from `version`, or `None` if it can. `version` belongs to the history
-    /// `before`. The group now has the history `history`, and has reached the version `newest`.
+    /// Returns why the watch cannot resume from `version`, or `None` if it can.
+    ///
+    /// * `before` is the history to which `version` belongs.
+    /// * `history` and `newest` are the group's current history and version.
     fn discontinuity(
         &self,
         before: History,
@@ -178,23 +178,26 @@ impl<L: GroupAccess> GroupWatchTask<L> {
         } else if version > newest {
             Some(ResetReason::Ahead { version, newest })
         } else {
-            // A version that the program supplied without a position has no history to compare. But the high part of a
-            // version, its *era*, shows whether it predates a recovery or a deletion of the keyspace.
+            // If the program supplied a bare version, its history is unknown, and the checks above prove nothing. So
+            // compare the *eras*, which are the high parts of the versions. A version from an earlier era predates a
+            // recovery, or a deletion of the keyspace. `serial_at(newest, 0)` is the start of the current era.
             (version < serial_at(newest, 0)).then_some(ResetReason::OtherPosition)
         }
     }
 
+    /// Resets the watch, which ends the round.
     fn reset(&self, why: ResetReason) -> StopReason {
-        // Sending fails if the round is already over, because another follower has reset the watch or the watch has
+        // Sending fails if the round is already over, because another task has reset the watch or the watch has
         // ended. No further reset is needed then.
         let _ = self.sender.send(Item::Reset(why));
         StopReason::RoundOver
     }
 
-    /// Forwards the session's events to the program, and reports `Reached` whenever the follower has caught up.
+    /// Forwards the session's events to the program, and reports `Reached` whenever the task has caught up.
     ///
-    /// All events up to the version `reached` are already in `events`. The version comes from an answer, and the client
-    /// delivers an answer only after the events that precede it.
+    /// `reached` is the version to report next. It comes from an answer of the group, and the client delivers an answer
+    /// only after the events that precede it. So the task has caught up once `events` is empty, or yields a later
+    /// version.
     async fn forward_events(
         &mut self,
         session: &L::Session,
@@ -252,6 +255,7 @@ impl<L: GroupAccess> GroupWatchTask<L> {
         }
     }
 
+    /// Polls for the next event. The outer `Result` is an error if the round ends while no event is ready.
     fn poll_event(
         &self,
         events: &mut EventReader,
@@ -264,8 +268,8 @@ impl<L: GroupAccess> GroupWatchTask<L> {
         }
     }
 
-    /// Returns the version that the group has reached. This uses a query, which needs no log entry and therefore also
-    /// works when the disk is full.
+    /// Returns the version that the group has reached. It is computed from the log index of the answer to a minimal
+    /// query. A query needs no log entry, so this also works when the disk is full.
     async fn query_version(&self, session: &L::Session) -> Result<u64, ClientError> {
         let probe = List {
             prefix: self.options.keys().key,
@@ -279,8 +283,9 @@ impl<L: GroupAccess> GroupWatchTask<L> {
 
     /// Converts an event into an update. Fetches the value if it was too large for the event.
     ///
-    /// If the key has changed again meanwhile, returns `Superseded`, and stores the newer value in `prefetched` for its
-    /// own event. Otherwise a key that changes constantly might never have any of its values delivered.
+    /// If the key has changed again meanwhile, returns `Superseded`. The newer value is then kept in `prefetched` until
+    /// the event of that newer change arrives. Otherwise a key that changes constantly might never have a value
+    /// delivered.
     async fn resolve_change(
         &self,
         session: &L::Session,
@@ -316,12 +321,14 @@ impl<L: GroupAccess> GroupWatchTask<L> {
         })
     }
 
+    /// Sends a change to the program, and advances `known` to its version.
     async fn deliver(&mut self, update: Update, mark: Mark) -> Result<(), RoundEnd> {
         self.send(Item::Change(update, mark)).await?;
         self.known = Some(mark.version);
         Ok(())
     }
 
+    /// Waits until the channel to the program has capacity, and sends `item`. The wait has no overall timeout.
     async fn send(&self, item: Item) -> Result<(), RoundEnd> {
         loop {
             if let Some(capacity) = L::wait(IDLE_PROBE_INTERVAL, |context| {

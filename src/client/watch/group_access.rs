@@ -1,5 +1,5 @@
-//! Defines the calls that a watch makes to one group. The caller is a *follower* (`GroupWatchTask`), which fetches the
-//! changes of that group.
+//! Defines the calls that a watch makes to one group. The caller is the background task (`GroupWatchTask`) that fetches
+//! the changes of that group.
 //!
 //! The blocking and the Tokio client both implement these calls, so the logic of a watch is written only once.
 
@@ -16,17 +16,20 @@ use margay_resources::map::{Map, NotWatched, Watch};
 use margay_types::{ClusterId, GroupId, Stamp};
 use margay_wire::client::QueryLevel;
 
-/// Identifies the sequence of changes to which a version belongs. Versions can be compared only within one history.
+/// Identifies the sequence of changes to which a version belongs. A *version* is the number of a change, and can be
+/// compared only with versions of the same history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct History {
     pub(crate) cluster: ClusterId,
     /// Distinguishes groups that were given the same id.
     pub(crate) stamp: Stamp,
-    /// Changes with each forced recovery of the group, which may discard committed changes.
+    /// The group's recovery number. It changes when an operator forces the group to continue without its quorum, which
+    /// may discard committed changes.
     pub(crate) recovery: u32,
 }
 
 impl History {
+    /// Fetches the cluster's id and the group's stamp, and combines them with `recovery`.
     pub(crate) async fn of(
         queue: &impl RequestQueue,
         group: GroupId,
@@ -39,25 +42,26 @@ impl History {
         })
     }
 
-    /// Returns whether both histories belong to the same group. Older servers report no stamp, which is stored as 0.
-    /// That matches any stamp, because the servers may be upgraded while a watch runs.
+    /// Returns whether both histories belong to the same group. Older servers report no stamp, which is stored as 0. A
+    /// stamp of 0 matches any other, because the servers may be upgraded while a watch runs.
     pub(super) fn has_group_of(self, other: Self) -> bool {
         let lacks_stamp = self.stamp.number() == 0 || other.stamp.number() == 0;
         self.cluster == other.cluster && (lacks_stamp || self.stamp == other.stamp)
     }
 }
 
-/// Returns the time that remains until a session is suspended. From then on, its group may expire the session at any
-/// moment. `confirmed_ns` is when the session's last confirmed request was sent.
+/// Returns the time that remains until a session is *suspended*, which means that its group may expire it at any
+/// moment. `confirmed_ns` is the send time of the last request that the group has confirmed, and `timeout` is the
+/// session timeout.
 pub(crate) fn until_suspension(confirmed_ns: u64, timeout: Duration) -> Duration {
     let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
     Duration::from_nanos(suspension_ns(confirmed_ns, timeout_ms).saturating_sub(now_ns()))
 }
 
-/// The calls that a follower makes to one group. In the blocking client, the calls block, so their futures complete on
+/// The calls that a task makes to one group. In the blocking client, the calls block, so their futures complete on
 /// the first poll.
 pub(crate) trait GroupAccess {
-    /// A session for the exclusive use of the follower. Dropping it closes the session.
+    /// A session for the exclusive use of the task. Dropping it closes the session.
     type Session;
 
     fn group(&self) -> GroupId;
@@ -75,10 +79,11 @@ pub(crate) trait GroupAccess {
         keys: Watch<'_>,
     ) -> Result<Result<u64, NotWatched>, ClientError>;
 
-    /// Returns the history of the group in which the session was opened.
+    /// Returns the history that the group had when the session was opened.
     async fn history(&self, session: &Self::Session) -> Result<History, ClientError>;
 
-    /// Returns a handle to the same session whose calls time out when the session would be suspended.
+    /// Returns another handle to the same session. Its calls time out at the moment when the session would be
+    /// suspended.
     fn until_suspended(session: &Self::Session) -> Self::Session;
 
     async fn ask<Q: Query<Map>>(

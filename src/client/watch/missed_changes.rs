@@ -1,8 +1,10 @@
-//! Fetches the changes that a watch of a `map` has missed since a given version.
+//! Fetches the changes that a watch of a `map` has missed since a given version. A *version* is the number of a change,
+//! and grows with the log index.
 //!
-//! A map keeps no old values, so the result consists of the deletions and the latest value of each changed key. Nodes
-//! with an older binary reject the queries `DeletionsAfter` and `ChangedAfter`. The code then falls back to
-//! `DeletedAfter` and `List`, which transfer more data.
+//! A map keeps no old values, so the result consists of the deletions and the latest value of each changed key.
+//!
+//! Nodes with an older binary reject two of the queries. The code then falls back from `DeletionsAfter` to
+//! `DeletedAfter`, and from `ChangedAfter` to `List`. The older queries transfer more data.
 
 use super::group_access::GroupAccess;
 use super::options::WatchOptions;
@@ -39,7 +41,7 @@ impl MissedChanges {
         // At version 0, the program has no keys yet, so it needs no deletions.
         let is_complete = known == 0 || missed.add_deletions::<L>(session, options).await?;
         match options.keys().reach {
-            // A watch of a single key needs no deletions if the key has a value, because that value replaces whatever
+            // If the single watched key has a value, forgotten deletions do not matter: that value replaces whatever
             // the program had.
             Reach::Key => {
                 let has_value = missed.add_value::<L>(session, options).await?;
@@ -53,8 +55,8 @@ impl MissedChanges {
         }
     }
 
-    /// Returns the log index of the newest state that was read. Changes up to this index may have overwritten earlier
-    /// changes, which are then missing from the result.
+    /// Returns the log index of the newest state from which values were read. The result may lack a change before this
+    /// index, if a later change has overwritten it.
     pub(super) const fn read_at(&self) -> u64 {
         self.read_at
     }
@@ -115,6 +117,7 @@ impl MissedChanges {
         Ok(found.is_some())
     }
 
+    /// Adds the values under the watched prefix that have changed after `known`, one page at a time.
     async fn add_values<L: GroupAccess>(
         &mut self,
         session: &L::Session,
@@ -169,6 +172,7 @@ impl MissedChanges {
         }
     }
 
+    /// Adds a value, unless it has not changed after `known`.
     fn add(&mut self, key: &[u8], version: u64, value: &[u8]) {
         if version > self.known {
             let (key, value) = (key.to_vec(), value.to_vec());

@@ -1,16 +1,16 @@
-//! Watches keys of the state machine `map`, and recovers from lost events, lost sessions and outages.
+//! Watches keys of the state machine `map`, and recovers from lost events, lost sessions and outages. For the state
+//! machine `kv`, see [`crate::kv`].
 //!
-//! In both clients, `Keyspace::watch` starts a watch, which yields [`Update`]s. A program that applies them in order
-//! has an accurate copy of the watched keys at each [`Update::CaughtUp`], and later updates keep that copy current. For
-//! the state machine `kv`, see [`crate::kv`].
+//! In the blocking and the Tokio client, `Keyspace::watch` starts a watch, which yields [`Update`]s. A program applies
+//! them in order to its copy of the watched keys. That copy is accurate at each [`Update::CaughtUp`], and later updates
+//! keep it current.
 //!
-//! A watch has a *follower* for each group that holds watched keys. A follower is a background task or thread with its
-//! own session. The followers send their updates into one channel, which also tracks the `Position` up to which the
-//! program has read:
+//! A watch has a background task (or thread) with its own session for each group that holds watched keys. The tasks
+//! send their updates into one channel, which also tracks the `Position` up to which the program has read:
 //!
 //! ```text
-//!   follower of group 1 ──┐
-//!   follower of group 2 ──┴──> update channel ──> Watcher::next
+//!   task of group 1 ──┐
+//!   task of group 2 ──┴──> update channel ──> Watcher::next
 //! ```
 
 mod follower;

@@ -12,6 +12,7 @@ use margay_wire::client::QueryLevel;
 #[derive(Clone, Debug)]
 pub struct WatchOptions {
     key: Vec<u8>,
+    /// Whether `key` is a single key or a prefix.
     reach: Reach,
     pub(super) start: Start,
     pub(super) level: QueryLevel,
@@ -61,12 +62,13 @@ impl WatchOptions {
         Self { start, ..self }
     }
 
-    /// Makes the watch deliver the changes after `version`. Unless `version` is 0, all watched keys must be in one
-    /// group.
+    /// Makes the watch deliver the changes after `version`. A version is the number of a change within one group, so
+    /// all watched keys must be in one group, unless `version` is 0.
     ///
     /// Prefer [`Self::after`], for two reasons:
     ///
-    /// * A bare version does not identify its keyspace, or the forced recoveries that its group has had.
+    /// * A bare version does not say which keyspace it is from, or whether a forced recovery has since rolled its group
+    ///   back.
     /// * A version from `List` or `Get` describes only one key, so it is not a safe starting point for other keys.
     #[must_use]
     pub fn after_version(self, version: u64) -> Self {
@@ -74,8 +76,8 @@ impl WatchOptions {
         Self { start, ..self }
     }
 
-    /// Sets the level of the queries with which the watch catches up. The default is `Sequential`. The watch misses no
-    /// change at any level.
+    /// Sets the consistency level of the queries with which the watch catches up. The default is `Sequential`. A weaker
+    /// level does not make the watch miss changes.
     #[must_use]
     pub fn level(self, level: QueryLevel) -> Self {
         Self { level, ..self }
@@ -89,9 +91,10 @@ impl WatchOptions {
         }
     }
 
-    /// Returns a copy with the same keys and level, but without the starting point. The watch keeps one copy of the
-    /// options per group. A position has an entry for each group, so a position in every copy would take quadratic
-    /// memory.
+    /// Returns a copy with the same keys and level, but without the starting point.
+    ///
+    /// The watch keeps one copy of the options per group, and a position has one entry per group. Copying the position
+    /// too would take memory quadratic in the number of groups.
     pub(super) fn without_position(&self) -> Self {
         Self {
             key: self.key.clone(),
@@ -100,6 +103,7 @@ impl WatchOptions {
         }
     }
 
+    /// Returns the watched key or prefix, in the form of the map's `Watch` command.
     pub(super) fn keys(&self) -> Watch<'_> {
         let (key, reach) = (&self.key, self.reach);
         Watch { key, reach }

@@ -1,8 +1,11 @@
-//! Defines `Position`, which records how far a watch has progressed, in a form that a program can store.
+//! Defines `Position`, which records how far a watch has progressed, in a form that a program can store. The progress
+//! in each group is a *version*: the number of a change.
 //!
-//! The text of a position consists of a fingerprint (a hash of the watched key or prefix), a dash, and a `Token` with
-//! one version for each group. Damaged text cannot make a watch resume at the wrong point: the token has a checksum,
-//! and a damaged fingerprint does not match the watched keys.
+//! The text of a position is `FINGERPRINT-TOKEN`. The fingerprint is a hash of the watched key or prefix. The token
+//! reuses the format of a consistency `Token`, with versions in place of log indexes.
+//!
+//! Damaged text cannot make a watch resume at the wrong point: the token has a checksum, and a damaged fingerprint does
+//! not match the watched keys.
 
 use super::group_access::History;
 use core::fmt;
@@ -13,7 +16,8 @@ use std::collections::BTreeMap;
 
 /// A point from which a watch can resume without missing a change. Store its text together with your copy of the keys.
 ///
-/// Only a watch creates positions, because it is not safe to resume from the version of a listed or written key.
+/// Get a position from a running watch. It cannot be built from the version of a key that you listed or wrote, because
+/// it is not safe to resume from such a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The fingerprint of the watched key or prefix.
@@ -25,7 +29,8 @@ pub struct Position {
 /// The progress of a watch in one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
-    /// Identifies the group and its last forced recovery, because versions cannot be compared across such recoveries.
+    /// Identifies the group and its last forced recovery. Such a recovery may discard changes, so versions from before
+    /// and after it cannot be compared.
     pub(super) history: History,
     /// The version up to which the changes were delivered.
     pub(super) version: u64,

@@ -20,29 +20,30 @@ pub enum Update {
         /// The complete value, however large it is.
         value: Vec<u8>,
     },
-    /// The key was deleted. After an interruption, this may name a key whose value was never delivered.
+    /// The key was deleted. After an interruption, the watch may report the deletion of a key that it has never
+    /// reported as set.
     Deleted {
         /// The key.
         key: Vec<u8>,
         /// The version of the deletion.
         version: u64,
     },
-    /// The key was set to a value that was too large for an event, and changed again before the watch could fetch that
-    /// value. An update for the later change follows.
+    /// The key was set, but the value is not delivered. The value was too large for the group's notification (an
+    /// *event*), and the key changed again before the watch could fetch it. An update for the later change follows.
     Superseded {
         /// The key.
         key: Vec<u8>,
         /// The version of the value that is not delivered.
         version: u64,
     },
-    /// A key of about 64 KiB or more was deleted. A map remembers only the beginning of such a key.
+    /// A key of about 64 KiB or more was deleted. The map remembers only the beginning of such a deleted key.
     DeletedLongKey {
         /// The bytes with which the key began.
         beginning: Vec<u8>,
         /// The version of the deletion.
         version: u64,
     },
-    /// The watch is in contact with all its groups, and has delivered all changes that it had to catch up on.
+    /// The watch is in contact with all its groups, and has delivered the initial or missed changes.
     CaughtUp,
     /// The watch is interrupted, and recovers by itself. Changes may be delayed until the next `CaughtUp`. If a key
     /// changes several times meanwhile, the watch may skip its intermediate values. Deletions and the latest values are
@@ -88,16 +89,18 @@ pub enum ResetReason {
         /// The last version that the watch knew.
         version: u64,
     },
-    /// The group has had a forced recovery. That may have undone changes that were delivered, and their versions may be
-    /// reused for other changes.
+    /// An operator has forced the group to continue without its quorum (a *forced recovery*). That may have undone
+    /// changes that were delivered, and their versions may be reused for other changes.
     #[error("group {group} was recovered, and may have lost changes that were delivered")]
     Recovered {
         /// The group that was recovered.
         group: GroupId,
     },
-    /// The starting point does not belong to this watch. A position may come from a watch of other keys, from another
-    /// cluster, or from a deleted keyspace of the same name. A bare version may come from such a deleted keyspace, or
-    /// predate a forced recovery.
+    /// The starting point does not belong to this watch.
+    ///
+    /// * A `Position` may come from a watch of other keys, from another cluster, or from a deleted keyspace of the same
+    ///   name.
+    /// * A version given to `after_version` may come from such a deleted keyspace, or predate a forced recovery.
     #[error("the position belongs to other keys, or to another keyspace")]
     OtherPosition,
     /// The group has not reached the version after which the watch should start.
@@ -117,24 +120,27 @@ pub enum WatchError {
     /// The state machine `map` has refused the watch.
     #[error(transparent)]
     Refused(#[from] NotWatched),
-    /// The watch should start after a version, but its keys are spread over several groups, each with its own versions.
-    /// Use a `Position` instead.
+    /// The watch was asked to start after a version, but its keys are spread over several groups, each with its own
+    /// versions. Use a `Position` instead.
     #[error("these keys are in several groups, each with its own versions")]
     SeveralGroups,
     /// The keyspace was deleted.
     #[error("the keyspace was deleted")]
     KeyspaceDeleted,
-    /// A call has failed, and the watch does not retry it. The cluster was not reached when the watch started, or it
-    /// refuses the call permanently, or the client was closed.
+    /// A call has failed, and the watch does not retry it. This happens if:
+    ///
+    /// * a call fails while the watch starts, for example because the cluster is not reached,
+    /// * the call cannot succeed, for example because the cluster refuses it permanently, or
+    /// * the client was closed.
     #[error(transparent)]
     Call(#[from] ClientError),
-    /// A watch of `kv` needs changes from before this revision, and a compaction has removed them. A restore or a
-    /// forced recovery has the same effect. Discard your copy of the keys, and start a new watch with their current
-    /// values.
+    /// A watch of `kv` needs changes from before this revision, but a compaction has removed them. A restore from a
+    /// backup or a forced recovery causes this error too. Discard your copy of the keys, and start a new watch with
+    /// their current values.
     #[error("the history before revision {0} was compacted: begin again with the present values")]
     Compacted(u64),
-    /// A watch of `kv` should start after a revision that the store has not reached. That revision must come from
-    /// another store.
+    /// A watch of `kv` was asked to start after a revision that the store has not reached. That revision must have come
+    /// from another store.
     #[error("the store has not reached the revision after which the watch should begin")]
     FutureRevision,
 }

@@ -1,10 +1,10 @@
 //! The channel that carries the updates of a `map` watch to the program. It also tracks the position up to which the
 //! program has taken the updates.
 //!
-//! The senders are the *followers*, one background task or thread for each watched group. A follower that cannot
-//! determine what has changed sends a *reset*, which makes the program discard its copy of the keys. A reset applies to
-//! all groups, because the program does not know which keys belong to which group. So each reset starts a new *round*.
-//! The channel rejects items of earlier rounds, and each follower starts over with all current values.
+//! The senders are background tasks (or threads), one for each watched group. A task that cannot determine what has
+//! changed sends a *reset*, which makes the program discard its copy of the keys. A reset applies to all groups,
+//! because the program does not know which keys belong to which group. So each reset starts a new *round*. The channel
+//! accepts no more items of earlier rounds, and each task starts over with all current values.
 
 use super::group_access::History;
 use super::options::{Start, WatchOptions};
@@ -18,7 +18,7 @@ use margay_wire::Refusal;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The limit on the total size of the queued updates. Followers wait when it is reached. If they lose events while they
+/// The limit on the total size of the queued updates. Tasks wait when it is reached. If they lose events while they
 /// wait, they catch up afterwards.
 /// Test: `a_follower_waits_for_a_program_that_does_not_read`.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
@@ -26,20 +26,19 @@ const QUEUED_BYTES_MAX: usize = 1 << 20;
 /// The size that each item counts towards `QUEUED_BYTES_MAX`, in addition to its key and value.
 const OVERHEAD_BYTES: usize = 256;
 
-/// A message from a follower to the program's end of the channel.
+/// A message from a task to the program's end of the channel.
 #[derive(Debug)]
 pub(super) enum Item {
-    /// A change of a key, and the progress (`Mark`) that the watch has made in the group once the program takes this
-    /// item.
+    /// A change of a key. The `Mark` is the watch's position in the group after this change.
     Change(Update, Mark),
-    /// The follower is in contact with its group, and has sent all changes up to the mark.
+    /// The task is in contact with its group, and has sent all changes up to the mark.
     Reached(Mark),
     Interrupted(Interruption),
     Reset(ResetReason),
     Failed(WatchError),
 }
 
-/// The error that a follower gets when its round is over, because of a reset or because the watch has ended.
+/// The error that a task gets when its round is over, because of a reset or because the watch has ended.
 #[derive(Debug)]
 pub(super) struct RoundEnd;
 
@@ -62,16 +61,16 @@ struct State {
     interruption: Option<Interruption>,
     program_waker: Option<Waker>,
     follower_wakers: BTreeMap<GroupId, Waker>,
-    /// The status of each follower's current session. After the process was paused, the program may run before the
-    /// followers do, so it checks the sessions itself.
+    /// The status of each task's current session. The receiver checks these itself, because after a pause of the
+    /// process it may run before a task has noticed that its session is in doubt.
     sessions: BTreeMap<GroupId, SessionStatus>,
 }
 
-/// The program's end of the channel. Dropping it stops the followers.
+/// The program's end of the channel. Dropping it stops the tasks.
 #[derive(Debug)]
 pub(crate) struct UpdateReceiver(Arc<Mutex<State>>);
 
-/// One follower's end of the channel.
+/// One task's end of the channel.
 #[derive(Debug)]
 pub(super) struct UpdateSender {
     state: Arc<Mutex<State>>,
@@ -85,6 +84,7 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
 }
 
 impl UpdateReceiver {
+    /// Creates the channel. If the starting position belongs to other keys or groups, the first update is a reset.
     pub(crate) fn new(options: &WatchOptions, groups: &[GroupId]) -> Result<Self, WatchError> {
         let (fingerprint, marks) = (options.fingerprint(), BTreeMap::new());
         let position = match &options.start {
@@ -123,7 +123,7 @@ impl UpdateReceiver {
         }
     }
 
-    /// Polls until the watch is registered in all groups. Returns an error if a follower fails before that.
+    /// Polls until the watch is registered in all groups. Returns an error if a task fails before that.
     pub(crate) fn poll_begun(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
         let mut state = lock(&self.0);
         if state.unregistered.is_empty() {
@@ -159,6 +159,8 @@ impl UpdateReceiver {
         Poll::Pending
     }
 
+    /// Returns whether the watch is running, all groups have caught up, and all sessions are open. Returns `false` if
+    /// an interruption, a reset or an error is still queued.
     pub(crate) fn is_current(&self) -> bool {
         let state = lock(&self.0);
         let signals_gap =
@@ -187,6 +189,7 @@ impl Drop for UpdateReceiver {
 }
 
 impl State {
+    /// Queues an item. A reset starts the next round, and a failure ends the watch.
     fn push(&mut self, group: GroupId, item: Item) {
         if matches!(item, Item::Reset(_) | Item::Failed(_)) {
             let goes_on = matches!(item, Item::Reset(_));
@@ -202,7 +205,7 @@ impl State {
         let (group, item) = self.items.pop_front()?;
         let before = self.bytes;
         self.bytes -= item.bytes();
-        // Wake the blocked followers only when the queue drains to half its limit, instead of after each item.
+        // Wake the blocked tasks only when the size falls below half the limit, instead of after each item.
         if (self.bytes + 1..=before).contains(&(QUEUED_BYTES_MAX / 2)) {
             self.wake_followers();
         }
@@ -240,8 +243,8 @@ impl State {
         Some(Ok(update))
     }
 
-    /// Finds a group that counts as caught up, although its session is suspended or has expired. Its follower has not
-    /// reported that interruption yet.
+    /// Finds a group whose task has yet to report an interruption. Such a group counts as caught up, although its
+    /// session has expired, or is *suspended* (may expire at any moment).
     fn unnoticed_interruption(&self) -> Option<(GroupId, Interruption)> {
         let mut sessions = self
             .sessions
@@ -280,6 +283,7 @@ impl Item {
 }
 
 impl UpdateSender {
+    /// Records the status of the session that this task has just opened.
     pub(super) fn on_opened(&self, session: Option<SessionStatus>) {
         lock(&self.state)
             .sessions
@@ -287,7 +291,7 @@ impl UpdateSender {
     }
 
     /// Records that the watch is registered in this group for the first time. `version` is the version after which the
-    /// watch starts. It is `None` if the initial position already says where to start.
+    /// watch starts, and is stored in the position. It is `None` if the initial position is already correct.
     pub(super) fn begin(&self, history: History, version: Option<u64>) {
         let mut state = lock(&self.state);
         let mark = version.map(|version| (self.group, Mark { history, version }));
@@ -296,7 +300,7 @@ impl UpdateSender {
         state.program_waker.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Polls until the queue has capacity for an item. Returns an error if the queue is full and this follower's round
+    /// Polls until the queue has capacity for an item. Returns an error if the queue is full and this task's round
     /// is over.
     pub(super) fn poll_capacity(&self, context: &Context<'_>) -> Poll<Result<(), RoundEnd>> {
         if lock(&self.state).bytes < QUEUED_BYTES_MAX {
@@ -310,7 +314,7 @@ impl UpdateSender {
         }
     }
 
-    /// Polls until this follower's round is over.
+    /// Polls until this task's round is over.
     pub(super) fn poll_round_end(&self, context: &Context<'_>) -> Poll<RoundEnd> {
         let mut state = lock(&self.state);
         if state.round != Some(self.round) {
@@ -331,7 +335,7 @@ impl UpdateSender {
         Ok(())
     }
 
-    /// Ends the watch with `error`, even if this follower's round is over. Does nothing if the watch has already ended.
+    /// Ends the watch with `error`, even if this task's round is over. Does nothing if the watch has already ended.
     pub(super) fn fail(&self, error: WatchError) {
         let mut state = lock(&self.state);
         if state.round.is_some() {
@@ -339,7 +343,7 @@ impl UpdateSender {
         }
     }
 
-    /// Moves this follower to the current round. Returns whether its round has changed, or `None` if the watch has
+    /// Moves this task to the current round. Returns whether its round has changed, or `None` if the watch has
     /// ended.
     pub(super) fn join_round(&mut self) -> Option<bool> {
         let round = lock(&self.state).round?;
@@ -348,8 +352,8 @@ impl UpdateSender {
 }
 
 impl Drop for UpdateSender {
-    /// Ends the watch, so that the program does not wait forever. This matters if the follower stops before the watch
-    /// has ended, for example because its runtime shuts down.
+    /// Ends the watch if it is still running, for example when the task's runtime shuts down. Otherwise the program
+    /// would wait forever.
     fn drop(&mut self) {
         self.fail(ClientError::Refused(Refusal::SessionClosed).into());
     }

@@ -8,7 +8,7 @@ use core::task::Poll;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A handle to a submitted command. The command is carried out whether or not a thread waits for it.
+/// A handle to a submitted command. The client processes the command whether or not a thread waits for it.
 #[derive(Debug)]
 #[must_use = "the command is under way in any case, but only this says what became of it"]
 pub struct Call {
@@ -27,8 +27,11 @@ impl Call {
         }
     }
 
-    /// Waits for the outcome of the command. Returns `UnderWay` if `timeout` passes first, or if the command's deadline
-    /// passes while it is in flight. You can then wait again, for as long as the session is open.
+    /// Waits for the outcome of the command, for at most `timeout`.
+    ///
+    /// Returns `Fate::UnderWay` if `timeout` passes first. The command also has its own deadline, set at submission. If
+    /// that passes while the command is in flight, the result is `UnderWay` too. In both cases you can wait again, for
+    /// as long as the session is open.
     pub fn wait(&mut self, timeout: Duration) -> Fate {
         if let Some(decided) = &self.decided {
             return decided.clone();
@@ -49,6 +52,7 @@ impl Call {
         fate
     }
 
+    /// Returns the ticket that identifies this call in a request to cancel it.
     pub(super) fn ticket(&self) -> Ticket<Fate> {
         self.receiver.ticket()
     }

@@ -16,14 +16,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{io, process, thread};
 
-/// The longest time for which dropping the last handle blocks, while the thread closes the sessions. The drop waits
-/// because the process may exit right afterwards.
+/// The longest time for which dropping a `DriverThread` waits for the thread to close the sessions. Without the wait,
+/// the process might exit before they are closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The sending end of the thread's request queue. When this is dropped, the thread closes all sessions and ends.
 #[derive(Debug)]
 pub(super) struct DriverThread {
-    /// `None` only while this is being dropped.
+    /// The queue to the thread. `None` only during `drop`.
     requests: Option<SyncSender<Request>>,
     waker: Waker,
     pub(super) end_reason: Arc<EndReason>,
@@ -39,8 +39,8 @@ pub(super) struct DriverThread {
 #[derive(Debug)]
 pub(super) struct EndReason {
     addresses: String,
-    /// The I/O error that stopped the thread, which is set before the thread drops its open calls. It is stored as
-    /// text, because an `io::Error` here would keep the handles from being `UnwindSafe`.
+    /// The I/O error that stopped the thread. It is set before the thread drops its open calls, so their callers can
+    /// see it. It is stored as text, because an `io::Error` would keep the handles from being `UnwindSafe`.
     failure: OnceLock<String>,
 }
 
@@ -65,7 +65,8 @@ impl EndReason {
 }
 
 impl DriverThread {
-    /// Starts the thread. After the returned value is dropped, the thread ends within `timeout_ns`.
+    /// Starts the thread. `addresses` are the node addresses that the user gave, for error messages. `timeout_ns`
+    /// limits the shutdown that begins when the returned value is dropped.
     ///
     /// # Errors
     /// Fails if the kernel cannot create the thread, or the resources of its epoll driver.

@@ -28,6 +28,7 @@ impl<E: DecodeOwned> Events<E> {
         }
     }
 
+    /// Returns the underlying reader, which is not tied to an event type.
     pub(crate) fn into_reader(self) -> EventReader {
         self.reader
     }

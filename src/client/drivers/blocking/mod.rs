@@ -1,23 +1,19 @@
-//! The low-level blocking driver below [`crate::sync::Client`], which most programs should use instead.
+//! The low-level blocking driver. Most programs should use [`crate::sync::Client`], which is built on it.
 //!
 //! This driver has untyped sessions, and commands that can be awaited later or cancelled. A call blocks until its
-//! response arrives or its deadline passes. Each client has a background thread that does the I/O:
+//! response arrives or its deadline passes.
 //!
-//! ```text
-//!   Client ──requests──> ┌───────────────────────────────┐
-//!   (clones, in any      │ a thread for each client      │
-//!    thread)             │   Dispatcher: open calls      │──> sockets
-//!   call  <───answer──── │   Protocol                    │<──
-//!                        └───────────────────────────────┘
-//! ```
+//! Each client has one background thread that does the I/O. A `Client` is a handle that sends requests to this thread
+//! through a bounded queue. The thread runs the `Protocol` (the client's I/O-free state machine), and sends each answer
+//! back to its caller.
 //!
 //! The thread keeps the sessions alive as long as a handle exists, even when there are no calls. When the last handle
-//! is dropped, the thread closes the sessions and ends, which takes at most the timeout of one call. The drop waits up
-//! to a second for that, whereas [`Client::end`] waits until the shutdown is over. If the process exits first, the
-//! sessions expire after their session timeout.
+//! is dropped, the thread closes the sessions and ends. This shutdown takes at most the timeout that was passed to
+//! `connect`. Dropping the last handle waits up to a second for the shutdown, whereas [`Client::end`] waits until it is
+//! over. If the process exits first, the sessions expire after their session timeout.
 //!
-//! A query that misses its deadline is abandoned, and has changed nothing. A command that was sent before its deadline
-//! passed may still be applied, at most once, as long as its session is open. To learn the final outcome, use
+//! A query that misses its deadline is abandoned, and has changed nothing. A command that misses its deadline after it
+//! was sent may still be applied, at most once, as long as its session is open. To learn the final outcome, use
 //! [`Client::submit`], which returns a call that you can wait for again or cancel.
 
 mod call;
@@ -63,8 +59,8 @@ pub struct Client {
     /// The cluster map from the time of connecting, or from the last `refresh_map`.
     map: Arc<SlotMap>,
     timeout_ns: u64,
-    /// The options for the sessions and queries of this handle. The option `renewal` applies only to sessions opened
-    /// with `open_own`.
+    /// The options for the sessions and queries of this handle. `strategy.renewal` says how often a session is renewed,
+    /// and applies only to sessions opened with `open_own`.
     strategy: Strategy,
 }
 
@@ -97,6 +93,7 @@ impl Client {
         Self::begin(Some(cluster), None, endpoints, options, timeout)
     }
 
+    /// Starts the client's thread, and waits for the first cluster map. `cluster` is the expected cluster name, if any.
     pub(crate) fn begin(
         cluster: Option<&str>,
         tls: Option<&crate::tls::Tls>,
@@ -153,8 +150,8 @@ impl Client {
         Ok(())
     }
 
-    /// Reports which nodes the client currently fails to reach, and whether its cluster map is unconfirmed. Call this
-    /// after a timeout to learn which addresses failed.
+    /// Reports which nodes the client currently fails to reach, and whether its cluster map may be out of date. Call
+    /// this after a timeout to learn which addresses failed.
     ///
     /// # Errors
     /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
@@ -179,8 +176,8 @@ impl Client {
             .ok_or_else(|| ClientError::NoKeyspace(keyspace.to_owned()))
     }
 
-    /// Returns the cluster map together with the slots, which say which group of `keyspace` holds a key. Fetches a new
-    /// map if the current map lacks the keyspace.
+    /// Returns the cluster map together with its *slots*, the assignment of keys to groups. Fetches a new map if the
+    /// current map lacks `keyspace`.
     ///
     /// # Errors
     /// Returns `NotReached` if no node sent a map in time.
@@ -205,6 +202,7 @@ impl Client {
         self.open_with(group, Some(self.strategy.renewal.unwrap_or_default()))
     }
 
+    /// Opens a session. The session has a `SessionStatus` if `renewal` is given.
     fn open_with(
         &self,
         group: GroupId,
@@ -248,8 +246,8 @@ impl Client {
         self.fate(session, operation, bytes).into_result()
     }
 
-    /// Runs a command and returns its outcome. If there is no output, the outcome says whether the command may have
-    /// been applied, so that the caller can decide whether to retry.
+    /// Runs a command and returns its outcome, a `Fate`. If there is no output, the outcome says whether the command
+    /// may have been applied, so that the caller can decide whether to retry.
     pub fn fate(&mut self, session: SessionKey, operation: OperationId, bytes: &[u8]) -> Fate {
         let submitted = self.submit(session, operation, bytes);
         submitted.map_or_else(Fate::NotSent, |mut call| call.wait(Duration::MAX))
@@ -271,8 +269,9 @@ impl Client {
         })
     }
 
-    /// Returns a reader for the events that a session receives from now on. If this is the first call on the session,
-    /// the reader also gets the events since the session opened. Each reader gets its own copy of every event.
+    /// Returns a reader for the events that a session receives from now on. The first reader of a session also gets the
+    /// events since the session opened, unless the session has already sent a command or a query. Each reader gets its
+    /// own copy of every event.
     ///
     /// # Errors
     /// Returns `Submit` with `NotOpen` if the session has ended.
@@ -281,7 +280,8 @@ impl Client {
             .map(Events::new)
     }
 
-    /// Builds a `Command`, wraps it in a `Request` with the closure `request`, and queues that for the driver.
+    /// Queues a command for the client's thread, without waiting. The closure `request` wraps the command in a
+    /// `Request`. `extra` says what the thread should report besides the command's output.
     pub(crate) fn post_command(
         &self,
         operation: OperationId,
@@ -419,14 +419,15 @@ impl Client {
             deadline_ns,
             answer,
         };
-        // If the thread is gone, there is nothing left to close. Posting also fails if the queue is full or the process
-        // has forked, and the shutdown is then not requested.
+        // Posting fails if the thread is gone, in which case there is nothing left to close. It also fails if the queue
+        // is full or the process has forked. No shutdown is requested in those two cases.
         if self.thread.post(end).is_err() {
             return Ok(());
         }
         receiver.wait().unwrap_or(Ok(()))
     }
 
+    /// Queues the request that `make` builds, and blocks until the client's thread has answered it.
     fn ask<T>(
         &self,
         make: impl FnOnce(AnswerSender<Result<T, ClientError>>) -> Request,
@@ -436,15 +437,17 @@ impl Client {
         receiver.wait().unwrap_or_else(|| Err(self.ended()))
     }
 
+    /// Returns the error for a call that is made after the client's thread has ended.
     fn ended(&self) -> ClientError {
         self.thread.end_reason.error()
     }
 
-    /// Returns a handle to the same client whose timeout is the time that is now left until `until_ns`.
+    /// Returns a handle to the same client whose timeout is the time from now until `until_ns`.
     pub(crate) fn until(&self, until_ns: u64) -> Self {
         self.within(Duration::from_nanos(until_ns.saturating_sub(now_ns())))
     }
 
+    /// Returns the deadline of a call that starts now.
     pub(crate) fn deadline_ns(&self) -> u64 {
         now_ns().saturating_add(self.timeout_ns)
     }
@@ -464,6 +467,8 @@ impl RequestQueue for Client {
     }
 }
 
+/// Asks the client's thread for the cluster map. The thread fetches a new map, unless `keyspace` is given and the
+/// current map contains it.
 fn ask_map(
     thread: &DriverThread,
     timeout_ns: u64,

@@ -4,7 +4,7 @@
 //! the type of the output:
 //!
 //! ```text
-//!   session.call(&mut client, &Add { by: 1 })? : i64
+//!   let total: i64 = session.call(&mut client, &Add { by: 1 })?;
 //! ```
 
 pub use crate::calls::answered::Answered;
@@ -39,9 +39,10 @@ pub struct Call<O> {
 }
 
 impl<M: Machine> Session<M> {
-    /// Opens a session in the first group of a keyspace, even if the keyspace has other groups. The first group holds
-    /// all keys, unless the keyspace was created to spread its keys over its groups. In that case use
-    /// [`crate::sync::Keyspace::of`], which finds the group of a key.
+    /// Opens a session in the first group of a keyspace. (A keyspace is a named set of Raft groups.)
+    ///
+    /// The first group holds all keys, unless the keyspace was created to spread its keys over its groups. For such a
+    /// keyspace, use [`crate::sync::Keyspace::of`], which finds the group of a key.
     ///
     /// # Errors
     /// Fails like [`Client::groups`] and [`Client::open`].
@@ -66,7 +67,7 @@ impl<M: Machine> Session<M> {
         Self::open_in(client, group)
     }
 
-    /// Opens a session in a group.
+    /// Opens a session in the group with the given id.
     ///
     /// # Errors
     /// Fails like [`Client::open`].
@@ -74,6 +75,7 @@ impl<M: Machine> Session<M> {
         Ok(Self::of(group, client.open(group)?))
     }
 
+    /// Wraps an untyped session that is already open. This does not check that `group` runs `M`.
     pub(crate) const fn of(group: GroupId, key: SessionKey) -> Self {
         let machine = PhantomData;
         Self {
@@ -101,8 +103,8 @@ impl<M: Machine> Session<M> {
         self.fate(client, command).into_result()
     }
 
-    /// Runs a command and returns its outcome. If there is no output, the outcome says whether the command may have
-    /// been applied, so that the caller can decide whether to retry.
+    /// Runs a command and returns its outcome, a `Fate`. If there is no output, the outcome says whether the command
+    /// may have been applied, so that the caller can decide whether to retry.
     pub fn fate<C: Command<M>>(&self, client: &mut Client, command: &C) -> Fate<C::Output> {
         let submitted = self.submit(client, command);
         submitted.map_or_else(Fate::NotSent, |mut call| call.wait(Duration::MAX))
@@ -131,7 +133,7 @@ impl<M: Machine> Session<M> {
         client.give_up(self.key, &call.call)
     }
 
-    /// Runs a query. The result is at least as fresh as everything that this session has seen.
+    /// Runs a query and returns its answer. The answer is at least as fresh as everything that this session has seen.
     ///
     /// # Errors
     /// Fails like [`Client::query`].

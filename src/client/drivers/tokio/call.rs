@@ -11,23 +11,23 @@ use std::sync::Arc;
 /// A submitted command or query. As a future, it resolves to the reply.
 ///
 /// If a command was sent but is not answered in time, the call resolves to `OutcomeUnknown`, and the command stays in
-/// flight. Await the call again through `&mut` to get the final outcome: the reply, or the reason why there is none.
-/// That may take as long as the session stays open. [`super::Session::give_up`] cancels the command if it is not too
-/// late.
+/// flight. If you awaited `&mut call`, you can then await it again to get the final outcome: the reply, or the reason
+/// why there is none. This second wait has no timeout, and may last as long as the session stays open.
+/// [`super::Session::give_up`] cancels the command if it is not too late.
 ///
-/// [`ClientError::conclusion`] says whether a command may have been applied despite an error. [`Self::fate`] returns a
-/// more detailed outcome.
+/// [`ClientError::conclusion`] says whether a command may have been applied despite an error. [`Self::fate`] returns
+/// the outcome in more detail, as a `Fate`.
 #[derive(Debug)]
 #[must_use = "the call is under way in any case, but only this says what became of it"]
 pub struct Call {
     receiver: AnswerReceiver<Fate>,
-    /// The error to return if the client's task drops the call without an answer, which means that the request was not
-    /// sent. `None` once the final result has been returned.
+    /// The error to return if the client's background task drops the request without sending it. `None` once the final
+    /// outcome has been returned.
     closed_error: Option<Arc<ClientError>>,
 }
 
 impl Call {
-    /// Creates a call and the sender for its result. The call fails with `closed_error` if the sender is dropped
+    /// Creates a call and the sender for its outcome. The call fails with `closed_error` if the sender is dropped
     /// without an answer.
     pub(super) fn new(closed_error: Arc<ClientError>) -> (AnswerSender<Fate>, Self) {
         let (answer, receiver) = answer_channel();
@@ -53,15 +53,16 @@ impl Call {
         self.next_fate().await
     }
 
-    /// Waits for the outcome like [`Self::fate`], but can be called again after [`Fate::UnderWay`] to get the next
-    /// result.
+    /// Waits for the outcome like [`Self::fate`], but does not consume the call. After [`Fate::UnderWay`] (the command
+    /// is still in flight), call this again to get the next outcome.
     ///
     /// # Panics
-    /// Panics if it is called again after any other result.
+    /// Panics if it is called again after any other outcome.
     pub async fn next_fate(&mut self) -> Fate {
         core::future::poll_fn(|context| self.poll_fate(context)).await
     }
 
+    /// Returns a value that identifies this call in a request to cancel it.
     pub(super) fn ticket(&self) -> Ticket<Fate> {
         self.receiver.ticket()
     }

@@ -1,8 +1,8 @@
 //! Limits the number of concurrent calls, so that excess calls wait instead of failing with `QueueFull`.
 //!
-//! The client refuses a command if too many commands or bytes of its session are waiting to be sent. A session stays
-//! within both limits if all its calls first acquire permits here. Calls get their permits in order of arrival. The
-//! same type also limits the queries and the sessions of a client.
+//! The client limits the number and the total size of the commands that wait to be sent in a session. A session stays
+//! within both limits if all its calls first acquire permits from its `CallSemaphore`. Calls get their permits in order
+//! of arrival. Other instances of `CallSemaphore` limit the queries and the sessions of a client.
 
 use crate::calls::answer::Permit;
 use crate::calls::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// The number of bytes that one permit covers. A command takes one permit for each started block of this size, and at
+/// The number of bytes that one permit covers. A command takes its size divided by this number, rounded up, and at
 /// least one permit. So one semaphore limits both the number of commands and their total size.
 const PERMIT_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
 
@@ -32,7 +32,10 @@ impl CallSemaphore {
     }
 
     /// Waits for the permits that a request of size `bytes` needs. Returns `None` if they are not free early enough to
-    /// send the request before `deadline_ns`. The caller attaches the permits to its request.
+    /// leave time for a response before `deadline_ns`.
+    ///
+    /// The result is a `Permit` that holds all of them, and that the caller attaches to its request. `Permit` is itself
+    /// an `Option`, hence the `Some(Some(..))`.
     pub(super) async fn acquire(&self, bytes: usize, deadline_ns: u64) -> Option<Permit> {
         let permits = bytes.div_ceil(PERMIT_BYTES).clamp(1, WAITING_COMMANDS_MAX);
         let permits = u32::try_from(permits).expect("a small limit");

@@ -2,7 +2,8 @@
 //! session.
 //!
 //! Each client has one background task that does its I/O. Handles send requests to that task through a bounded queue.
-//! Functions whose names end in `_in_turn` wait for free capacity instead of failing with `QueueFull`.
+//! The numbers of sessions and of concurrent queries are limited too. At such a limit, functions whose names end in
+//! `_in_turn` wait for free capacity instead of failing with `QueueFull`.
 
 use super::call::Call;
 use super::call_semaphore::CallSemaphore;
@@ -44,13 +45,13 @@ pub struct Client {
     ended: Arc<ClientError>,
     options: Options,
     timeout_ns: u64,
-    /// The options for the sessions and queries of this handle. The option `renewal` applies only to sessions opened
-    /// with `open_own`.
+    /// The options for the sessions and queries of this handle. `strategy.renewal` says how often a session is renewed,
+    /// and applies only to sessions opened with `open_own`.
     strategy: Strategy,
     /// Limits the concurrent calls of `query_in_turn` and `submit_loose`.
     query_permits: CallSemaphore,
-    /// Limits the number of sessions. Each session reserves a slot in the request queue, so there are fewer permits
-    /// than the queue has slots.
+    /// Limits the number of sessions. Each session reserves a slot in the request queue for the request that closes it.
+    /// The limit is below the capacity of the queue, so that slots remain for other requests.
     session_permits: CallSemaphore,
     state: WatchCell<ClientState>,
 }
@@ -171,8 +172,8 @@ impl Client {
         Ok(self.map(None).await?.map)
     }
 
-    /// Reports which nodes the client currently fails to reach, and whether its cluster map is unconfirmed. Call this
-    /// after a timeout to learn which addresses failed.
+    /// Reports which nodes the client currently fails to reach, and whether its cluster map may be out of date. Call
+    /// this after a timeout to learn which addresses failed.
     ///
     /// # Errors
     /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
@@ -254,6 +255,7 @@ impl Client {
     }
 
     /// Builds the request that opens a session. The request that later closes the session will use `queue_slot`.
+    /// `permit` counts the session against the client's limit on sessions.
     fn open_request(
         &self,
         group: GroupId,
@@ -279,16 +281,17 @@ impl Client {
         (request, receiver)
     }
 
-    /// Opens a session in the first group of a keyspace, even if the keyspace has other groups. The first group holds
-    /// all keys, unless the keyspace was created to spread its keys over its groups. In that case use
-    /// [`crate::Keyspace::of`], which finds the group of a key.
+    /// Opens a session in the first group of a keyspace. (A keyspace is a named set of Raft groups.)
+    ///
+    /// The first group holds all keys, unless the keyspace was created to spread its keys over its groups. For such a
+    /// keyspace, use [`crate::Keyspace::of`], which finds the group of a key.
     ///
     /// # Errors
     /// Fails like [`Self::groups`] and [`Self::open`].
     pub async fn open_in(&self, keyspace: &str) -> Result<Session, ClientError> {
         match self.open_first(keyspace).await {
-            // The keyspace was deleted after the cluster map was fetched. A newer map may have another keyspace with
-            // the same name.
+            // The keyspace was deleted after the cluster map was fetched. Try once more, because a newer map may have
+            // another keyspace with the same name.
             Err(ClientError::Refused(Refusal::NotFound)) => self.open_first(keyspace).await,
             response => response,
         }
@@ -436,8 +439,8 @@ impl Client {
         &self,
         request: Request,
     ) -> impl Future<Output = Result<(), ClientError>> {
-        // The queue is rarely full, so box the future that waits. Otherwise the future of every call would hold two
-        // more copies of its request.
+        // The future of `send` holds two more copies of the request, and would enlarge the future of every call. So
+        // create it only if the queue is full, which is rare, and box it.
         let waiting = self.requests.try_send(request).err();
         let waiting = waiting.map(|it| Box::pin(self.requests.send(it.into_inner())));
         async move {
@@ -448,6 +451,7 @@ impl Client {
         }
     }
 
+    /// Converts a failure to queue a request into the error for the caller.
     fn send_error<T>(&self, error: &TrySendError<T>) -> ClientError {
         match error {
             TrySendError::Full(_) => SubmitError::QueueFull.into(),
@@ -460,6 +464,7 @@ impl Client {
         ClientError::clone(&self.ended)
     }
 
+    /// Creates a call, and the sender with which the client's task will answer it.
     pub(super) fn new_call(&self) -> (AnswerSender<Fate>, Call) {
         Call::new(Arc::clone(&self.ended))
     }

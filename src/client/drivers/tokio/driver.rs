@@ -1,9 +1,9 @@
-//! Runs the background task of a Tokio client: one loop that takes requests from the handles, sends and receives bytes,
-//! and delivers results.
+//! Runs the background task of a Tokio client: one loop that takes requests from the client's handles, sends and
+//! receives bytes, and delivers results.
 //!
 //! Each iteration of the loop (a *turn*) polls the request queue and the sockets once. If anything changed, the next
-//! turn follows immediately. Otherwise the task also polls its timer and sleeps. All three sources have then registered
-//! its waker, so any of them can wake it.
+//! turn follows immediately. Otherwise the task also polls its alarm, and sleeps until the queue, a socket or the alarm
+//! wakes it.
 
 use super::sockets::Sockets;
 use crate::calls::limits::REQUESTS_PER_TURN;
@@ -32,7 +32,7 @@ pub(super) struct Driver {
     /// A buffer for the requests that a turn takes from the queue. It is empty between turns.
     request_batch: Vec<Request>,
     sockets: Sockets,
-    /// Tracks the open calls, and hands their results to the callers.
+    /// Tracks the calls in progress, and hands their results to the callers.
     dispatcher: Dispatcher,
     alarm: Alarm,
     /// The time that the shutdown may take after the last handle is dropped.
@@ -62,8 +62,8 @@ impl Driver {
         }
     }
 
-    /// Runs the loop until the client is closed or its last handle is dropped, and then until its sessions are closed
-    /// or the deadline for that has passed.
+    /// Runs the loop until the shutdown is over. The shutdown begins when the client is closed or its last handle is
+    /// dropped. It is over when the sessions are closed, or when its deadline has passed.
     pub(super) async fn run(mut self) {
         while !self.dispatcher.is_over(now_ns()) {
             poll_fn(|context| self.poll_turn(context)).await;
@@ -73,6 +73,7 @@ impl Driver {
         self.dispatcher.finish(&mut self.protocol, late);
     }
 
+    /// Runs one turn. Returns `Pending` if nothing changed and the alarm is not due.
     fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
         self.dispatcher.on_time(&mut self.protocol, now_ns());
         let progress = self
@@ -108,6 +109,7 @@ impl Driver {
         }
     }
 
+    /// Sets the alarm for the next timer or deadline, and returns `Ready` once the alarm has fired.
     fn poll_alarm(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let due_ns = self.dispatcher.due_ns(&self.protocol);
         let alarm = &mut self.alarm;
@@ -122,7 +124,8 @@ impl Driver {
     }
 }
 
-/// Makes a last attempt to close the sessions, so that their locks are freed before the sessions expire.
+/// Makes a last attempt to close the sessions. Otherwise the cluster would keep them, and any locks that they hold,
+/// until they expire.
 ///
 /// This matters when a program exits: the runtime then drops this task before the task can shut down normally. Only the
 /// bytes that the sockets accept immediately are sent.

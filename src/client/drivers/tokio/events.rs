@@ -32,6 +32,7 @@ impl<E: DecodeOwned> Events<E> {
         }
     }
 
+    /// Returns the underlying reader, which is not tied to an event type.
     pub(crate) fn into_reader(self) -> EventReader {
         self.reader
     }
@@ -43,15 +44,17 @@ impl<E: DecodeOwned> Events<E> {
     }
 
     /// Returns the index of the log entry that published the oldest unread event, or `None` if there is no unread
-    /// event. A reply whose index is at least this index reflects that event.
+    /// event. If the reply to a call has this index or a higher one, the reply already reflects that event.
     #[must_use]
     pub fn unread_index(&self) -> Option<Index> {
         self.reader.unread_index()
     }
 
-    /// Limits the unread events of this reader to `bytes_max` bytes, if that is less than the default limit. Beyond the
-    /// limit, the oldest events are dropped and reported as lost. A program with many readers can share one value among
-    /// them, and adjust it as readers come and go.
+    /// Limits the unread events of this reader to `bytes_max` bytes. A value above the default limit has no effect.
+    /// Beyond the limit, the oldest events are dropped and reported as lost.
+    ///
+    /// `bytes_max` is an atomic so that a program can give it to many readers, and change the limit of all of them
+    /// later.
     pub fn limit_unread(&self, bytes_max: Arc<AtomicUsize>) {
         self.reader.limit_unread(bytes_max);
     }

@@ -1,37 +1,37 @@
-//! The low-level Tokio driver below [`crate::Client`], which most programs should use instead.
+//! The low-level Tokio driver. Most programs should use [`crate::Client`], which is built on it.
 //!
-//! This driver has untyped sessions, many concurrent calls as futures, and commands that can be cancelled. Each client
-//! has a background task that does the I/O:
+//! This driver has untyped sessions, many concurrent calls as futures, and commands that can be cancelled.
 //!
-//! ```text
-//!   Client, Session ──requests, bounded──▶ ┌──────────────────────────────┐
-//!   (clones, in any task)                  │ driver: one task per client  │
-//!                                          │   Dispatcher: open calls     │──▶ sockets
-//!   Call: a future   ◀──────── reply ───── │   Protocol                   │◀──
-//!                                          └──────────────────────────────┘
-//! ```
+//! Each client has one background task that does the I/O. `Client` and `Session` are handles that send requests to this
+//! task through a bounded queue. The task runs the `Protocol` (the client's I/O-free state machine), and delivers each
+//! reply to a future, the `Call`.
 //!
 //! ```text
 //!   let client = Client::connect(&endpoints, Options::default(), timeout).await?;
 //!   let session = client.open(group).await?;
 //!   let first = session.submit(operation, bytes);     // in flight
-//!   let second = session.submit(operation, bytes);    // applied after the first, whichever is awaited first
+//!   let second = session.submit(operation, bytes);    // applied after `first`, even if awaited earlier
 //!   let (second, first) = (second.await?, first.await?);
 //! ```
 //!
 //! The commands of a session are applied once each, in the order of the calls to [`Session::submit`], even when
 //! connections break and leaders change.
 //!
-//! **Dropping a future** cancels nothing. `submit` and `query` act when they are called, not when they are polled. If a
-//! [`Call`] is dropped, only its reply is lost. Its command is still sent, and is resent after failures until its
-//! outcome is decided. Later commands keep their order. So you can use a `Call` in a `select!` or race it against a
-//! timeout, and await it again afterwards through `&mut call`. Dropping the future of [`Client::open`] closes the
-//! session that it would have returned.
+//! **Dropping a [`Call`]** cancels nothing. `submit` and `query` act when they are called, not when they are polled. If
+//! a `Call` is dropped, only its reply is lost. Its command is still sent, and is resent after failures until its
+//! outcome is decided. Later commands keep their order. You can also use `&mut call` in a `select!` or race it against
+//! a timeout, and await the call again afterwards.
+//!
+//! **Dropping the future of [`Client::open`]** closes the session that it would have returned.
 //!
 //! **The deadline** of a call follows from the timeout of the handle that made the call. [`Session::within`] returns a
-//! handle with another timeout. `TimedOut` means that the command was not sent and never will be. `OutcomeUnknown`
-//! means that the command was sent. It stays in flight as long as its session is open, and is applied at most once. A
-//! query that times out is abandoned, and has changed nothing.
+//! handle with another timeout. A command that misses its deadline fails in one of two ways:
+//!
+//! * `TimedOut`: the command was not sent, and never will be.
+//! * `OutcomeUnknown`: the command was sent. It stays in flight as long as its session is open, and is applied at most
+//!   once.
+//!
+//! A query that times out is abandoned, and has changed nothing.
 //!
 //! **Every queue has a limit**, which is defined in `limits`. A command that would exceed a limit fails at once with
 //! [`SubmitError::QueueFull`](crate::SubmitError::QueueFull), before it gets a sequence number. It was not sent, so you
@@ -40,16 +40,20 @@
 //! **Events** that the state machine publishes to a session are available as a stream from [`Session::events`].
 //!
 //! **Shutdown.** When the last handle of a session is dropped, the session is closed after its last command. When the
-//! last handle of a client is dropped, the task waits until the sessions are closed, for at most the client's timeout,
-//! and ends. [`Client::close`] starts that shutdown at once and waits for it. If the runtime ends first, sessions that
-//! could not be closed expire after their session timeout.
+//! last handle of a client is dropped, the task closes the sessions and ends. It waits for that for at most the timeout
+//! that was passed to `connect`. [`Client::close`] starts the shutdown at once, and waits for it. If the runtime ends
+//! first, sessions that could not be closed expire after their session timeout.
 //!
-//! **Time.** Deadlines are measured on the host's clock, even when a test pauses the clock of the runtime. Waits for
-//! free capacity and for events use the timers of the runtime.
+//! **Time.** Deadlines are measured on the host's clock, so `tokio::time::pause` does not affect them. Waits for free
+//! capacity and for events use the timers of the runtime.
 //!
-//! In this folder, `client`, `session`, `call`, `events` and `typed` define the handles, and `call_semaphore` makes
-//! their calls wait for capacity. `driver` is the task, and `sockets` does its I/O. The crate's module `calls` tracks
-//! the open calls, for this driver and for the blocking driver.
+//! The files in this folder:
+//!
+//! * `client`, `session`, `call`, `events` and `typed` define the public types.
+//! * `call_semaphore` makes calls wait for free capacity.
+//! * `driver` is the background task, and `sockets` does its I/O.
+//!
+//! The calls in progress are tracked by the crate's module `calls`, which the blocking driver uses too.
 
 mod call;
 mod call_semaphore;

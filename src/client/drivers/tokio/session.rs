@@ -2,7 +2,8 @@
 //! order in which they are submitted.
 //!
 //! Handles send requests to the client's background task through a bounded queue. Functions whose names end in
-//! `_in_turn` wait for free capacity instead of failing with `QueueFull`.
+//! `_in_turn` wait for free capacity instead of failing with `QueueFull`. The outcome of a call is a `Fate`, which
+//! holds the output or says whether the command may have been applied.
 
 use super::call::Call;
 use super::call_semaphore::CallSemaphore;
@@ -46,8 +47,8 @@ impl Session {
         }
     }
 
-    /// Applies to a session that stands for an idempotency key. Returns whether the key's command had already been
-    /// applied when this client opened the session.
+    /// Returns whether the command with this session's idempotency key had already been applied when the session was
+    /// opened. This is meaningful only for a session that was opened to run a single command with such a key.
     pub(crate) fn was_used(&self) -> bool {
         self.guard.was_used
     }
@@ -101,8 +102,9 @@ impl Session {
         submitted.unwrap_or_else(Call::refused)
     }
 
-    /// Runs a command, first waiting for free capacity if the session has too many concurrent calls. In that situation,
-    /// [`Self::submit`] would refuse the command. Commands are applied in the order in which they got their capacity.
+    /// Runs a command and returns its output. If the session has too many concurrent calls, this waits for free
+    /// capacity, whereas [`Self::submit`] would fail. Commands are applied in the order in which they got their
+    /// capacity.
     ///
     /// # Errors
     /// Fails like a call from [`Self::submit`]. Also returns `TimedOut` if no capacity became free in time.
@@ -117,7 +119,8 @@ impl Session {
         fate.into_result()
     }
 
-    /// Waits for free capacity, and then runs a command and returns its outcome.
+    /// Waits for free capacity, and then runs a command and returns its outcome. `extra` says what the client's task
+    /// should report besides the command's output.
     pub(crate) async fn fate_in_turn(
         &self,
         operation: OperationId,
@@ -171,7 +174,8 @@ impl Session {
         fate
     }
 
-    /// Submits a command without waiting for its outcome. Waits only if the client's request queue is full.
+    /// Submits a command without waiting for its outcome. Waits only if the client's request queue is full. `permit` is
+    /// the capacity that the caller has already acquired for the command, if any.
     pub(crate) async fn post_in_turn(
         &self,
         deadline_ns: u64,
@@ -185,11 +189,13 @@ impl Session {
         Ok(call)
     }
 
-    /// Returns the status of the session, if it was opened with `Client::open_own`.
+    /// Returns the status through which the program can observe the session's state. Only a session that was opened
+    /// with `Client::open_own` has one.
     pub(crate) fn status(&self) -> Option<&SessionStatus> {
         self.guard.status.as_ref()
     }
 
+    /// Builds the parameters of a query in this session. They do not include the query's payload.
     fn build_question(&self, operation: OperationId, level: QueryLevel) -> Question {
         Question {
             session: Some(self.guard.key),
@@ -250,8 +256,9 @@ impl Session {
         self.client.ask(question, bytes.into())
     }
 
-    /// Returns a stream of the events that this session receives from now on. If this is the first call on the session,
-    /// the stream also has the events since the session opened. Each stream gets its own copy of every event.
+    /// Returns a stream of the events that this session receives from now on. The first stream of a session also has
+    /// the events since the session opened, unless the session has already sent a command or a query. Each stream gets
+    /// its own copy of every event.
     ///
     /// # Errors
     /// Returns `Submit` with `NotOpen` if the session has ended.

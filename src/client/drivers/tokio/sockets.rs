@@ -1,9 +1,9 @@
-//! Manages the sockets of a Tokio client. Connects, sends and closes as the protocol requests, and passes received
-//! bytes to the protocol.
+//! Manages the sockets of a Tokio client. The `Protocol` (the client's I/O-free state machine) says when to connect,
+//! send and close. This file does that I/O, and passes the received bytes to the protocol.
 //!
-//! One task polls all sockets, because there are few: `Options::connections_per_shard` for each shard (server core)
-//! that the client uses. Each poll reads at most one buffer from each socket, so that a busy connection does not starve
-//! the others.
+//! One task polls all sockets, because there are few of them. The client opens `Options::connections_per_shard`
+//! connections to each shard (server core) that it uses. Each poll reads at most one buffer from each socket, so that a
+//! busy connection does not starve the others.
 
 use crate::calls::Progress;
 use crate::clock::now_ns;
@@ -21,6 +21,7 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+/// A TCP connection attempt in progress.
 type DialFuture = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
 
 /// The state of a socket.
@@ -49,7 +50,8 @@ impl Sockets {
         }
     }
 
-    /// Writes as many pending bytes as the sockets accept immediately. This works without a running runtime.
+    /// Writes as many pending bytes as the sockets accept immediately, as a last attempt before the client is dropped.
+    /// The protocol is not told what was written. This works even if the Tokio runtime has stopped.
     pub(super) fn flush(&self, protocol: &mut Protocol) {
         for (connection, socket) in &self.sockets {
             if let Socket::Open(stream) = socket {
@@ -102,8 +104,8 @@ impl Sockets {
 }
 
 impl Socket {
-    /// Continues to connect, or sends and receives, without blocking. Fails with the reason if the connection has
-    /// ended.
+    /// Advances the socket without blocking. A `Dialing` socket continues to connect, and an `Open` socket sends and
+    /// receives. Fails with the reason if the connection has failed or ended.
     fn poll(
         &mut self,
         connection: ConnectionId,

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   let hits = Session::<Counter>::open(&client, "hits").await?;
-//!   hits.call(&Add { by: 1 }).await? : i64
+//!   let total: i64 = hits.call(&Add { by: 1 }).await?;
 //! ```
 
 use super::client::Client;
@@ -37,7 +37,8 @@ pub struct Call<O> {
     output: PhantomData<fn() -> O>,
 }
 
-/// A submitted query. As a future, it resolves to an `Answered`, and otherwise behaves like [`super::Call`].
+/// A submitted query. As a future, it resolves to the query's answer (an `Answered`), and otherwise behaves like
+/// [`super::Call`].
 #[derive(Debug)]
 #[must_use = "only this has the answer"]
 pub struct Asked<M, Q> {
@@ -69,7 +70,7 @@ impl<M> Session<M> {
 }
 
 impl<M: Machine> Session<M> {
-    /// Opens a session in the first group of a keyspace, even if the keyspace has other groups. See
+    /// Opens a session in the first group of a keyspace (a named set of Raft groups). This is the typed form of
     /// [`Client::open_in`].
     ///
     /// # Errors
@@ -78,7 +79,7 @@ impl<M: Machine> Session<M> {
         client.open_in(keyspace).await.map(Self::of)
     }
 
-    /// Opens a session in a group.
+    /// Opens a session in the group with the given id. This is the typed form of [`Client::open`].
     ///
     /// # Errors
     /// Fails like [`Client::open`].
@@ -152,17 +153,17 @@ impl<O: DecodeOwned> Call<O> {
         }
     }
 
-    /// Waits for the outcome of the command. If there is no output, the outcome says whether the command may have been
-    /// applied, so that the caller can decide whether to retry.
+    /// Waits for the outcome of the command, a `Fate`. If there is no output, the outcome says whether the command may
+    /// have been applied, so that the caller can decide whether to retry.
     pub async fn fate(mut self) -> Fate<O> {
         self.next_fate().await
     }
 
-    /// Waits for the outcome like [`Self::fate`], but can be called again after [`Fate::UnderWay`] to get the next
-    /// result.
+    /// Waits for the outcome like [`Self::fate`], but does not consume the call. After [`Fate::UnderWay`] (the command
+    /// is still in flight), call this again to get the next outcome.
     ///
     /// # Panics
-    /// Panics if it is called again after any other result.
+    /// Panics if it is called again after any other outcome.
     pub async fn next_fate(&mut self) -> Fate<O> {
         core::future::poll_fn(|context| self.poll_fate(context)).await
     }

@@ -1,8 +1,5 @@
 //! Computes the delay before the next attempt. Delays grow and have jitter, so that clients do not all retry at once
 //! after a leader has failed.
-//!
-//! After `n` earlier failures, the delay is drawn from `[d/2, d)`, where `d = min · 2^n`, up to a maximum. If the
-//! server has named a time (`retry after`), the delay is at least that long.
 
 use margay_types::Random;
 
@@ -22,7 +19,13 @@ impl Backoff {
         self.failures
     }
 
-    /// Counts a failure and returns the delay before the next attempt, which is at least `least_ns`.
+    /// Counts a failure and returns the delay before the next attempt.
+    ///
+    /// The delay is drawn from `[d/2, d)`. `d` starts at `bounds.start`, and doubles with each failure up to
+    /// `bounds.end`.
+    ///
+    /// `least_ns` is the minimum delay that the server has asked for, or 0. If it is nonzero, the delay is `least_ns`
+    /// plus a random time.
     pub(crate) fn next_delay_ns(
         &mut self,
         random: &mut Random,

@@ -1,9 +1,10 @@
 //! Pools the buffers of payloads, so that submitting a command or a query usually needs no allocation.
 //!
 //! Large buffers are freed instead of pooled. Otherwise occasional large payloads would enlarge one buffer after
-//! another, until the pool held a mebibyte for every command that can be in flight.
+//! another, until every buffer in the pool was large.
 
-/// Buffers with a larger capacity are freed. At this size, filling a buffer costs more than allocating it.
+/// The largest capacity of a pooled buffer. Pooling a larger one would gain little, because filling it costs more than
+/// allocating it.
 const KEPT_BYTES_MAX: usize = 16 << 10;
 
 /// Empty buffers for reuse.

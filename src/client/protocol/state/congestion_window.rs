@@ -1,19 +1,16 @@
 //! Limits how many commands a session has on the wire, depending on earlier refusals.
 //!
-//! After an overloaded leader has refused a command, it accepts none of the session's commands that were sent after it.
-//! All of them must be resent, and may be refused again. So a session adapts its window, much as TCP does:
+//! Once an overloaded leader has refused a command, it accepts none of the session's later commands that are on the
+//! wire. All of them must be resent, and may be refused again. So a session adapts its congestion window, much as TCP
+//! does:
 //!
-//! ```text
-//!   window size    ──────┐            ┌─ grows a little with each round of answers
-//!                        └── half ────┘
-//!                        refused: the leader is overloaded
-//! ```
+//! * A refusal halves the window, down to one command.
+//! * Each *round* of answers grows the window a little. A round is as many answers as the window's size.
 //!
-//! A refusal halves the window, down to one command, and the window grows again as answers arrive. Together, the
-//! sessions converge on the load that the leader can handle, and few commands are refused.
+//! Together, the sessions converge on the load that the leader can handle, and few commands are refused.
 
-/// After each round (as many answers as the window's size), the window grows by `1 + size / GROWTH_DIVISOR`. Test:
-/// `a_refusal_halves_what_is_sent_down_to_one`.
+/// After each round, the window grows by `1 + size / GROWTH_DIVISOR`. Test:
+/// `answers_give_places_back_until_the_window_is_the_only_bound`.
 const GROWTH_DIVISOR: u32 = 16;
 
 /// The limit on the number of commands that one session has on the wire.
@@ -38,17 +35,18 @@ impl CongestionWindow {
         on_wire < u64::from(self.size)
     }
 
-    /// Shrinks the window after a refusal. `on_wire` is the number of commands on the wire ahead of the refused
-    /// command.
+    /// Halves the window after a refusal. `on_wire` is the number of commands on the wire ahead of the refused command.
+    /// If that is less than the window's size, the new size is half of `on_wire`.
     pub(crate) fn on_refused(&mut self, on_wire: u64) {
         let on_wire = u32::try_from(on_wire).unwrap_or(u32::MAX);
         self.size = (self.size.min(on_wire) / 2).max(1);
         self.answered = 0;
     }
 
-    /// Counts an answer, and grows the congestion window after a full round of answers. The argument `window` is
-    /// another limit: the number of commands in flight that the group allows. Once the congestion window reaches that
-    /// limit, it becomes unlimited again.
+    /// Counts an answer, and grows the congestion window after a full round.
+    ///
+    /// `window` is the number of commands in flight that the group allows a session. Once the congestion window has
+    /// grown to that number, it becomes unlimited again.
     pub(crate) fn on_answered(&mut self, window: u32) {
         if self.size == u32::MAX {
             return;
@@ -90,7 +88,7 @@ mod tests {
             allowance.on_answered(64);
             answers += 1;
         }
-        // The places grow by one per round from 1 to 16, and then by up to four.
+        // The window grows by one per round from 1 to 16, and then by up to four per round.
         assert!((300..1_500).contains(&answers), "{answers}");
     }
 }

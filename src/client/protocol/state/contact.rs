@@ -1,4 +1,4 @@
-//! Defines the report on a client's connectivity that the application can request.
+//! Defines `Contact`, which tells the application how well the client reaches its cluster.
 
 /// The state of a client's contact with its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -6,7 +6,9 @@
 pub struct Contact {
     /// The nodes that were dialed but are not connected, each as `address: reason`.
     pub unreached: Vec<String>,
-    /// Whether the last map of the cluster came from a node without contact to a quorum of group 0, the Raft group that
-    /// holds the cluster's metadata. Such a map may list a keyspace that was deleted.
+    /// Whether the client's last map of the cluster may be outdated, and may for example list a deleted keyspace.
+    ///
+    /// This is set if the node that sent the map had no contact with a quorum of group 0. That Raft group holds the
+    /// cluster's metadata.
     pub is_map_unconfirmed: bool,
 }

@@ -14,11 +14,11 @@ const HELD_BYTES_MAX: usize = 16 << 20;
 /// The bytes that each event counts towards `HELD_BYTES_MAX` in addition to its payload.
 const OVERHEAD_BYTES: usize = 64;
 
-/// The most unused capacity that a reused buffer may have.
+/// The most unused capacity that `copy_in` accepts in a reused buffer.
 const UNUSED_BYTES_MAX: usize = 16;
 
-/// Returns a copy of `payload`. Reuses the buffer `spare` only if its capacity is close to the payload's size, so that
-/// `HELD_BYTES_MAX` still bounds the memory of an inbox.
+/// Returns a copy of `payload`. Reuses the buffer `spare` only if its capacity is close to the payload's size. Unused
+/// capacity does not count towards `HELD_BYTES_MAX`, so it must stay small.
 pub(crate) fn copy_in(spare: &mut Vec<u8>, payload: &[u8]) -> Vec<u8> {
     if !(payload.len()..=payload.len() + UNUSED_BYTES_MAX).contains(&spare.capacity()) {
         return payload.to_vec();
@@ -33,8 +33,8 @@ pub(crate) struct HeldEvent {
     pub(crate) number: u64,
     pub(crate) index: Index,
     pub(crate) payload: Vec<u8>,
-    /// The session's next sequence number when the event arrived. Commands from this number on were submitted later, so
-    /// they come after the event.
+    /// The sequence number that the session's next command would have got when the event arrived. Commands from this
+    /// number on were submitted after the event, so the event does not wait for them.
     pub(crate) before: SequenceNumber,
 }
 
@@ -45,8 +45,8 @@ pub(crate) struct HeldAnswer {
     pub(crate) index: Index,
     /// The number of the last event that must be delivered before this answer.
     pub(crate) events: u64,
-    /// The last command that must complete before this answer. The answer to a `Linearizable` command may arrive later
-    /// than the answer to the query.
+    /// The last command that must complete before this answer. The server may answer a `Linearizable` command later
+    /// than a query that follows it.
     pub(crate) behind: SequenceNumber,
     pub(crate) output: Vec<u8>,
 }
@@ -64,6 +64,7 @@ impl Inbox {
         self.events.front()
     }
 
+    /// Appends an event. Drops the oldest events if the total exceeds `HELD_BYTES_MAX`.
     pub(crate) fn push(&mut self, event: HeldEvent) {
         self.bytes += OVERHEAD_BYTES + event.payload.len();
         self.events.push_back(event);

@@ -1,19 +1,15 @@
 //! Holds the state of a *link*: the client's connection to one destination, with its buffers and the sessions that use
 //! it.
 //!
-//! Each side begins a connection with a *hello* message. After a failure, the link backs off before it is dialed again:
-//!
-//! ```text
-//!   Idle ──dial──> Dialing ──connected──> Greeting ──server's hello──> Ready
-//!    ▲                │                      │                           │
-//!    └────────────────┴── closed, refused, silent ───────────────────────┘
-//! ```
+//! A link goes through the states `Idle`, `Dialing`, `Greeting` and `Ready`. While it is `Greeting`, the two sides
+//! exchange *hello* messages. If the connection is closed, refused or silent, the link returns to `Idle`, and backs off
+//! before it is dialed again.
 //!
 //! A link exists as long as the client. Each dial increments the link's *generation*, so that late reports about an
 //! earlier connection can be recognised. Such reports come from the *driver*, the code that does the socket I/O.
 //!
-//! The *map* is the client's copy of the cluster's nodes and groups. An *attachment* is the number of a session on one
-//! connection.
+//! The *map* is the client's copy of the cluster's nodes and groups. An *endpoint* is an address that the user gave. An
+//! *attachment* is the number of a session on one connection.
 
 use crate::protocol::keys::SessionKey;
 use crate::protocol::state::backoff::Backoff;
@@ -24,14 +20,14 @@ use margay_wire::hello::{HELLO_BYTES, Hello};
 use margay_wire::{Checksums, Refusal, Splitter};
 use std::collections::BTreeMap;
 
-/// Sent bytes stay in the output buffer at least until they exceed this size, so that the unsent bytes need not be
-/// moved after each partial write.
+/// Sent bytes are removed from a partly sent buffer only once they exceed this size. That avoids moving the unsent
+/// bytes after each partial write.
 const COMPACT_BYTES: usize = 256 << 10;
 
 /// The destination of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Target {
-    /// An address that the user gave, by its position in the list.
+    /// An endpoint, by its position in the user's list.
     Endpoint(usize),
     /// A shard of a node in the map. Lanes are parallel connections to the same shard.
     Shard {
@@ -46,7 +42,7 @@ pub(crate) enum Target {
 pub(crate) enum AddressKind {
     /// The node's own address, as listed in the map.
     NodeAddress,
-    /// An address that the user gave.
+    /// An endpoint, which the user gave.
     Endpoint,
 }
 
@@ -87,29 +83,30 @@ pub(crate) struct Link {
     pub(crate) generation: u32,
     /// The address of the last dial.
     pub(crate) address: String,
-    /// The kind of `address`. After a failed dial, this is the kind to try next.
+    /// The kind of `address`. A failed dial switches it to the other kind, which the next dial tries.
     pub(crate) address_kind: AddressKind,
     /// The node that last accepted a hello on this link, identified by the id of its data directory.
     pub(crate) answerer: Option<Incarnation>,
-    /// Whether the map has shown that the node which last answered has left the cluster, or has moved.
+    /// Whether the map has shown that `answerer` has left the cluster, or has moved to another address.
     pub(crate) has_node_left: bool,
     /// The reason why the last connection or dial failed. It is reset when a connection becomes ready.
     pub(crate) failure: Option<String>,
-    /// If the last map from this link may be outdated, the number of the request that fetched it. Otherwise 0.
+    /// The number of the request that fetched this link's last map, if that map may be outdated. Otherwise 0.
     ///
-    /// A map may be outdated if its node had no contact with a quorum of the cluster's metadata group. During the
-    /// client's first search for a map, it is enough that the node lacked a connection to another node.
+    /// A map may be outdated if its node had no contact with a quorum of the cluster's metadata group. Until the client
+    /// has accepted its first map, it also doubts a map whose node lacked a connection to any one of the other nodes.
     pub(crate) unconfirmed_map: u64,
     /// The frames to send, in plain text.
     pub(crate) out: Vec<u8>,
     /// The number of bytes that were already sent from `out`, or with TLS from `LinkTls::records`.
     out_sent: usize,
     pub(crate) tls: Option<Box<LinkTls>>,
-    /// The generation in which the link connects without TLS. When the node seems to have no TLS, this is set to the
-    /// next generation. So the fallback lasts for one dial.
+    /// The one generation in which the link connects without TLS. If the node seems not to support TLS, this is set to
+    /// the generation of the next dial.
     pub(crate) plain_generation: u32,
     /// The part of the server's hello that has arrived.
     pub(crate) hello: Vec<u8>,
+    /// Splits the received bytes into frames.
     pub(crate) splitter: Splitter,
     pub(crate) backoff: Backoff,
     /// The link is not dialed before this time.
@@ -120,13 +117,12 @@ pub(crate) struct Link {
     pub(crate) hello_rtt_ns: u64,
     /// When the connection became ready.
     pub(crate) ready_ns: u64,
-    /// The time at which the client began to wait for an answer, or `None` if it does not wait. Received bytes reset it
-    /// to `None` once the link is ready.
+    /// The time at which the client began to wait for an answer, or `None` if it does not wait. On a ready link, any
+    /// received bytes end the wait.
     pub(crate) silent_since_ns: Option<u64>,
-    /// Whether a silence timer exists for this connection.
+    /// Whether the timer that checks this connection for silence is set.
     pub(crate) is_silence_armed: bool,
-    /// The number of probes (requests to other nodes about the leader) that were attempted because this link was
-    /// silent.
+    /// The number of probes attempted for this link. While the link is silent, a probe asks another node who leads.
     pub(crate) probes: u16,
     /// The newest protocol version that both sides support. It is known once the hellos are exchanged.
     pub(crate) protocol: u16,
@@ -188,8 +184,8 @@ impl Link {
         matches!(self.target, Target::Endpoint(_))
     }
 
-    /// Returns whether the link targets a shard of this node, or targets an address at which this node was the last to
-    /// answer.
+    /// Returns whether the link leads to this node. A link to an endpoint does if this node was the last to answer
+    /// there.
     pub(crate) fn leads_to(&self, map_node: &MapNode) -> bool {
         match self.target {
             Target::Endpoint(_) => self.answerer == Some(map_node.incarnation),
@@ -253,8 +249,7 @@ impl Link {
         self.readers.clear();
     }
 
-    /// Collects the bytes of the server's hello. Once the hello is complete, returns it together with the remaining
-    /// bytes.
+    /// Collects the bytes of the server's hello. Once the hello is complete, returns the hello and the rest of `bytes`.
     pub(crate) fn take_hello<'a>(
         &mut self,
         bytes: &'a [u8],
@@ -266,8 +261,8 @@ impl Link {
         Some((hello, behind))
     }
 
-    /// Adds checksums, if the connection uses them, to the frames that were appended to [`Self::out`] after its first
-    /// `before_bytes` bytes.
+    /// Adds checksums to the frames in [`Self::out`] from the offset `before_bytes` on, if the connection uses
+    /// checksums.
     pub(crate) fn on_written(&mut self, before_bytes: usize) {
         if self.has_checksums {
             Checksums::behind(before_bytes).add(&mut self.out);
@@ -310,8 +305,8 @@ impl Link {
     }
 }
 
-/// Returns a frame splitter that reserves the memory for a whole frame at once, which avoids copying large answers. A
-/// client can afford that, because it has few connections.
+/// Returns a frame splitter that trusts the length in a frame's header, and reserves the memory for the whole frame at
+/// once. That avoids copying large answers. A client can afford the memory, because it has few connections.
 fn splitter() -> Splitter {
     let mut splitter = Splitter::default();
     splitter.trust();

@@ -1,7 +1,8 @@
-//! Holds the state of the search for a newer *map*, which lists the cluster's nodes, groups and keyspaces.
+//! Holds the state of the search for a newer *map*, which lists the cluster's nodes, groups and keyspaces. `maps.rs`
+//! has the logic.
 //!
-//! A search may ask several nodes, because a map can be *unconfirmed*: its node had no contact with a quorum of the
-//! group that holds the cluster's metadata. `maps.rs` has the logic.
+//! A map is *unconfirmed* if its node had no contact with a quorum of the group that holds the cluster's metadata. Such
+//! a map may be outdated, so one search may send requests to several nodes.
 
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::backoff::Backoff;
@@ -13,12 +14,12 @@ pub(crate) struct MapSearch {
     pub(crate) is_wanted: bool,
     /// The connection on which a map request is in flight.
     pub(crate) asked: Option<ConnectionId>,
-    /// The number of map requests so far. Requests are numbered from 1, so this is also the number of the latest
-    /// request.
+    /// The number of the latest map request. Requests are numbered from 1.
     pub(crate) asked_count: u64,
-    /// The number of the request with which the last search ended.
+    /// The number of the request with which the last search ended, or 0 if no search has ended.
     pub(crate) answered: u64,
-    /// Whether another search must follow this one, because a caller needs a map that is requested after its call.
+    /// Whether another search must follow this one, because a caller needs a map that is fresher than the request in
+    /// flight.
     pub(crate) is_wanted_again: bool,
     /// If no map has arrived by this time, another node is asked.
     pub(crate) timeout_at_ns: u64,
@@ -27,12 +28,12 @@ pub(crate) struct MapSearch {
     pub(crate) paused_until_ns: u64,
     /// When the last map arrived.
     pub(crate) received_ns: u64,
-    /// The number of the last request that got a map, even if the search continued afterwards.
+    /// The number of the last request that got a map, whether or not that map ended the search.
     pub(crate) received: u64,
-    /// The time since which all received maps have been unconfirmed.
+    /// The time since which all received maps have been unconfirmed, or `None` if the last map was confirmed.
     pub(crate) unconfirmed_since_ns: Option<u64>,
-    /// The time until which the first search waits for the maps of the other addresses that the user gave. It is set
-    /// when that wait begins.
+    /// The deadline of the *cross-check*, or `None` before it begins. If the client doubts its first map, it
+    /// cross-checks by asking the other addresses that the user gave.
     pub(crate) cross_check_until_ns: Option<u64>,
     /// The position, in the map's list of nodes, of the node that `dial_another_node` dialed last.
     pub(crate) node_cursor: usize,

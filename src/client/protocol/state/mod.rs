@@ -1,17 +1,28 @@
-//! Holds the data structures of the client's protocol, each with its local rules. The files of the parent folder make
-//! the decisions.
+//! Holds the data structures of the client's protocol. The files of the parent folder combine them and make the
+//! decisions.
 //!
-//! * `link` is a connection to one destination.
-//! * `session` is a session and its binding to the leader. Its `sequencer` numbers the commands and keeps them for
-//!   resending, and its `congestion_window` limits how many are on the wire. Its `inbox` holds events and answers until
-//!   they can be delivered in order. Its `space_shortage` tracks how long it has been refused for lack of space.
-//! * `read_binding` binds a session to a follower for reading. `renewals` tracks when the group last confirmed that a
-//!   session is open.
-//! * `query` holds the unanswered queries. `recovery_order` makes log indexes comparable across forced recoveries.
+//! The state of a session:
+//!
+//! * `session` holds a session and its binding to the leader.
+//! * `sequencer` numbers the commands, and keeps them for resending.
+//! * `congestion_window` limits how many commands are on the wire.
+//! * `inbox` holds events and answers until they can be delivered in order.
+//! * `space_shortage` tracks how long commands have been refused for lack of disk space.
+//! * `read_binding` binds the session to a follower for reading.
+//! * `renewals` tracks when the group last confirmed that the session is open.
+//!
+//! The state of the whole client:
+//!
+//! * `link` holds the connection to one destination.
+//! * `query` holds the unanswered queries.
+//! * `recovery_order` orders the forced recoveries of each group, after which log indexes may be reused.
 //! * `overload_queue` holds the sessions that wait for their turn at an overloaded leader.
-//! * `router` holds the map of the cluster and the known leaders, and `map_search` the search for a newer map.
-//!   `contact` is the report on connectivity for the application.
-//! * `timer` lists the kinds of timers. `backoff` and `buffers` are shared helpers.
+//! * `router` holds the map of the cluster and the known leaders.
+//! * `map_search` tracks the search for a newer map.
+//! * `contact` is the report on connectivity for the application.
+//! * `timer` lists the kinds of timers.
+//!
+//! `backoff` and `buffers` are shared helpers.
 
 pub(crate) mod backoff;
 pub(crate) mod buffers;

@@ -1,11 +1,11 @@
 //! Queues the sessions of one group, so that they send in turns while the group's leader is overloaded.
 //!
 //! Each session limits its own load, but may always send at least one command. With tens of thousands of sessions that
-//! is still too much, and the leader would spend its time refusing commands. So the sessions share a *credit* of
-//! commands that they may send. Each answer earns one command, and a periodic *top-up* adds a few more. The top-ups
-//! test whether the leader can take more load, and keep the sessions going when no answers arrive.
+//! is still too much, and the leader would spend its time refusing commands. So the sessions share a *credit*: the
+//! number of commands that they may send. An answer adds 1 to the credit, and a periodic *top-up* adds a fixed amount.
+//! The top-ups test whether the leader can take more load, and keep the sessions going when no answers arrive.
 //!
-//! After each refusal, a few answers are *forfeited*: they earn no credit. That leaves capacity at the leader for other
+//! After each refusal, a few answers are *forfeited*: they add no credit. That leaves capacity at the leader for other
 //! clients.
 //!
 //! A *round* gives one turn to each session that was waiting at its start, in the order of the session ids. The servers
@@ -90,7 +90,8 @@ impl OverloadQueue {
         self.round.pop_first().map(|(_, key)| key)
     }
 
-    /// Records a refusal. Adds forfeits, and drops most of the saved credit, which would allow another burst.
+    /// Records a refusal. Adds forfeits, and cuts the credit to at most one top-up, because saved credit would allow
+    /// another burst.
     pub(crate) fn on_refused(&mut self, now_ns: u64) {
         self.refused_ns = now_ns;
         self.credit = self.credit.min(i64::from(TOP_UP_COMMANDS));
@@ -108,7 +109,8 @@ impl OverloadQueue {
         }
     }
 
-    /// Adds the periodic credit. Negative credit is reset first, because refused commands never earn their credit back.
+    /// Adds the periodic credit, and cancels old forfeits. Negative credit is first reset to 0: refused commands get no
+    /// answers that would repay it.
     pub(crate) fn top_up(&mut self, now_ns: u64) {
         if now_ns - self.refused_ns >= FORFEITS_NS_MAX {
             self.forfeits = 0;
@@ -129,7 +131,7 @@ mod tests {
         room.push(SessionId::new(u64::from(slot)), key);
     }
 
-    /// New sessions have the highest ids, so a round that took them in would never end.
+    /// New sessions have the highest ids. If they could join the current round, it would never end.
     #[test]
     fn new_sessions_do_not_keep_an_old_one_waiting() {
         let mut room = OverloadQueue::new();

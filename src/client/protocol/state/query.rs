@@ -15,8 +15,8 @@ const RETRY_STEP_NS: u64 = 5_000_000;
 /// The parameters of a query, without its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Question {
-    /// The session of the query, if it has any. The queries of a session never see an older state than the session has
-    /// already seen.
+    /// The session of the query, if any. A query of a session never sees an older state than the session has already
+    /// seen.
     pub session: Option<SessionKey>,
     /// The group that answers.
     pub group: GroupId,
@@ -47,7 +47,7 @@ pub(crate) enum QueryKind {
     Query,
     /// A query with a bound on staleness, in milliseconds.
     Recent(u32),
-    /// A query that waits briefly for an entry after this index.
+    /// A long poll: the replica waits briefly for an entry after this index to be applied, and then answers.
     Later(Index),
     /// A command without a session (consistency level `None`).
     Loose,
@@ -67,14 +67,14 @@ pub(crate) struct PendingQuery {
     pub(crate) operation: OperationId,
     pub(crate) payload: Vec<u8>,
     pub(crate) deadline_ns: u64,
-    /// A counter value that selects which member is asked first.
+    /// An arbitrary number that selects which member is asked first, to spread the load.
     pub(crate) turn: usize,
     /// The connection on which the query was sent, or `None` while it waits to be sent.
     pub(crate) sent_on: Option<ConnectionId>,
     /// The last command of the session that must complete before this query, or 0. It is fixed when the query is
     /// submitted.
     pub(crate) after_command: SequenceNumber,
-    /// The last node that could not answer. Other nodes are asked first.
+    /// The last node that refused the query. Other nodes are asked first.
     pub(crate) passed_over: Option<NodeId>,
     pub(crate) backoff: Backoff,
     /// The query is not sent again before this time.
@@ -84,17 +84,19 @@ pub(crate) struct PendingQuery {
 /// The queries of a client, by slot.
 #[derive(Debug)]
 pub(crate) struct Queries {
+    /// For each slot, its generation (the number of times that it was freed), and its query.
     slots: Vec<(u32, Option<PendingQuery>)>,
+    /// The slots that hold no query.
     free: Vec<u32>,
     buffers: Buffers,
     /// The queries of sessions, by session.
     of_sessions: BTreeSet<(SessionKey, QueryKey)>,
     /// The queries without a session that wait for a connection, or for a newer map of the cluster.
     pub(crate) waiting: Vec<QueryKey>,
-    /// The queries that are backing off, ordered by the end of their pause. The ends are rounded, so that a thousand
-    /// queries do not cause a thousand wake-ups.
+    /// The queries that are backing off, ordered by the end of their pause. The end times are rounded, so that many
+    /// queries share one wake-up.
     paused: BTreeSet<(u64, QueryKey)>,
-    /// The earliest time at which a query whose group is missing from the map may cause another map request.
+    /// Before this time, a query does not cause another map request, even if the map lacks its group.
     pub(crate) map_again_at_ns: u64,
 }
 
@@ -178,7 +180,7 @@ impl Queries {
     pub(crate) fn is_paused(&self, key: QueryKey) -> bool {
         let known = self.slots.get(key.slot as usize);
         let query = known.and_then(|(_, query)| query.as_ref());
-        // The slot may already hold a newer query. If that query is paused, its entry in `paused` has another key.
+        // No check of the generation is needed: a newer query in the same slot has a different key in `paused`.
         query.is_some_and(|query| self.paused.contains(&(query.retry_at_ns, key)))
     }
 

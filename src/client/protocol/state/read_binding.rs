@@ -1,12 +1,10 @@
 //! Holds the state of a session's binding to its *read replica*: a replica other than the leader that answers the
-//! session's queries and sends its events.
+//! session's queries and sends its events. *Events* are numbered messages from the state machine to the session.
 //!
 //! The session stays bound to the leader as well, for its commands. `readers.rs` has the logic.
 //!
-//! ```text
-//!   AtLeader ── a replica is chosen and connected ──> Asked ── answer ──> Bound
-//!      ▲────────── refused, sent away, silent, or behind with events ───────┘
-//! ```
+//! A binding goes from `AtLeader` through `Asked` to `Bound`. It returns to `AtLeader` if, for example, the replica
+//! refuses a request, stays silent, or falls behind with events.
 
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::backoff::Backoff;
@@ -47,13 +45,13 @@ pub(crate) struct ReadBinding {
     pub(crate) backoff: Backoff,
     /// The time of the next check of this binding. A timer with another time is outdated.
     pub(crate) check_at_ns: u64,
-    /// The session's first queries wait for the binding until this time, so that the chosen replica answers them. It is
-    /// `u64::MAX` until the session is bound to the leader, and 0 once the wait is over.
+    /// Until this time, the session's first queries wait for a read replica instead of going to the leader. The value
+    /// is `u64::MAX` until the session is bound to the leader, and 0 once the wait is over.
     pub(crate) holds_until_ns: u64,
-    /// The highest event number that any answer has shown to exist.
+    /// The highest event number that the client knows to exist, from any answer.
     pub(crate) announced_event: u64,
-    /// Set when the replica is found to lag behind `announced_event`. Holds the number of events that the session had
-    /// received by then. The session leaves the replica if no more have arrived by the next check.
+    /// The number of events that the session had received when the replica was found to lag behind `announced_event`.
+    /// The session leaves the replica if no more have arrived by the next check.
     pub(crate) stalled_at: Option<u64>,
 }
 

@@ -1,15 +1,16 @@
 //! Puts the forced recoveries of each group in order.
 //!
-//! An operator can force a group that has lost its quorum to continue, which can discard entries and reuse their
-//! indexes. So two log indexes are comparable only if no recovery lies between them. Servers describe recoveries in two
-//! ways:
+//! In a *forced recovery*, an operator makes a group continue after it has lost its quorum. That can discard entries
+//! and reuse their indexes. So two log indexes are comparable only if no recovery lies between them.
 //!
-//! * The cluster's map has the *count* of a group's recoveries.
-//! * Sessions and tokens have the group's *recovery number*. It is 0 before the first recovery, and random afterwards.
-//!   Older cluster versions use the count as the number.
+//! Servers name a recovery in two ways:
 //!
-//! Random numbers do not say which is newer. So the client assigns a count to each number when it first sees the
-//! number, and compares counts.
+//! * Its *count* says how many recoveries the group has had. The client's map of the cluster lists the counts.
+//! * Its *recovery number* appears in sessions and in consistency tokens. The number is 0 before the first recovery,
+//!   and changes to a random value with each recovery. Older cluster versions use the count as the number.
+//!
+//! Two random numbers do not show which recovery is newer. So the client assigns a count to each random number when it
+//! first sees that number, and then compares the counts.
 
 use margay_types::{GroupId, History};
 use std::collections::BTreeMap;
@@ -17,16 +18,18 @@ use std::collections::BTreeMap;
 /// The counts that the client has assigned to the random recovery numbers of each group.
 #[derive(Debug, Default)]
 pub(crate) struct RecoveryOrder {
+    /// The count for each group and recovery number.
     counts: BTreeMap<(GroupId, u32), u32>,
 }
 
-/// Returns whether `number` is a plain count of recoveries, and not a random recovery number.
+/// Returns whether a recovery number is a plain count, and not random. `History::number_of` maps a count to 0, and
+/// leaves a random number unchanged.
 pub(crate) const fn is_count(number: u32) -> bool {
     History::number_of(number) == 0
 }
 
 impl RecoveryOrder {
-    /// Returns the count of the recovery `number`, or `None` if it is random and has not been added.
+    /// Returns the count for a recovery number, or `None` if the number is random and has no count yet.
     pub(crate) fn count_of(&self, group: GroupId, number: u32) -> Option<u32> {
         match is_count(number) {
             true => Some(number),
@@ -34,13 +37,13 @@ impl RecoveryOrder {
         }
     }
 
-    /// Returns the count of the recovery `number` if a later random number is known.
+    /// Returns the count for a recovery number, but only if a higher count was assigned to another number of the group.
     pub(crate) fn superseded_count(&self, group: GroupId, number: u32) -> Option<u32> {
         let count = self.count_of(group, number);
         count.filter(|it| *it < self.newest_count(group))
     }
 
-    /// Returns the recovery number to which `count` was assigned, or `count` itself if there is none.
+    /// Returns the recovery number to which `count` was assigned. Returns `count` itself if it was not assigned.
     pub(crate) fn number_of(&self, group: GroupId, count: u32) -> u32 {
         let assigned = self.of_group(group).find(|(_, it)| *it == count);
         assigned.map_or(count, |(number, _)| number)
@@ -52,8 +55,11 @@ impl RecoveryOrder {
         counts.max().unwrap_or(0)
     }
 
-    /// Records `number` as the newest recovery of `group`, and returns its count. `count_in_map` is the count in the
-    /// client's map, which may be outdated.
+    /// Records that `number` is the newest recovery number of `group`, and returns its count. A plain count is only
+    /// returned, and not recorded.
+    ///
+    /// A random number gets a higher count than all other random numbers of the group. It also gets at least
+    /// `count_in_map`, the group's count in the client's map, which may be outdated.
     pub(crate) fn set_newest(&mut self, group: GroupId, number: u32, count_in_map: u32) -> u32 {
         if is_count(number) {
             return number;
@@ -65,6 +71,7 @@ impl RecoveryOrder {
         count
     }
 
+    /// Returns the group's random recovery numbers with their counts, as `(number, count)`.
     fn of_group(&self, group: GroupId) -> impl Iterator<Item = (u32, u32)> {
         let entries = self.counts.range((group, 0)..=(group, u32::MAX));
         entries.map(|((_, number), count)| (*number, *count))

@@ -9,11 +9,11 @@ use margay_types::mutant::{self, Mutant};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The number of unanswered renewals whose send time is remembered. The confirmation of an older renewal would come too
-/// late to end a suspension anyway.
+/// The most unanswered renewals whose send time is remembered. This many renewals span more than a session timeout, so
+/// the confirmation of an older renewal could not end a suspension.
 const SENT_MAX: usize = 16;
 
-/// Returns the time from which a session that was confirmed at `confirmed_ns` is suspended.
+/// Returns the time at which a session becomes suspended, if its last confirmed request was sent at `confirmed_ns`.
 pub(crate) fn suspension_ns(confirmed_ns: u64, timeout_ms: u32) -> u64 {
     if mutant::is(Mutant::SuspendedLate) {
         return confirmed_ns + 2 * u64::from(timeout_ms) * 1_000_000;
@@ -49,8 +49,8 @@ impl Renewals {
 
     /// Returns the time between two renewals.
     ///
-    /// `Steady` sends more renewals than the leader writes entries for them. Each entry confirms the newest renewal
-    /// that is waiting, so the extra renewals keep `confirmed_ns` more recent.
+    /// With `Steady`, the client sends several renewals for each log entry that the leader writes. An entry confirms
+    /// the newest waiting renewal, so the extra renewals make `confirmed_ns` more recent.
     pub(crate) fn interval_ns(&self, timeout_ms: u32) -> u64 {
         let parts = match self.pace {
             Renewal::Steady => 8,
@@ -59,7 +59,8 @@ impl Renewals {
         u64::from(timeout_ms) * 1_000_000 / parts
     }
 
-    /// Records when the request to open the session was sent. The answer to that request is the first confirmation.
+    /// Records when the request to open the session was sent. The answer to that request will be the first
+    /// confirmation, so this sets `confirmed_ns` in advance.
     pub(crate) const fn on_opening(&mut self, now_ns: u64) {
         self.confirmed_ns = now_ns;
     }

@@ -1,16 +1,14 @@
 //! Decides which node to ask for each group, and finds that node's address.
 //!
 //! The router holds the *map* (the client's copy of the cluster's nodes, groups and keyspaces) and a *route* for each
-//! group. A route names the leader of the highest term that the client has heard of, if that leader is known. Leader
-//! hints with a lower term are ignored. Without a known leader, the client asks the members in order, starting at a
-//! random member.
+//! group. A route holds the highest term that the client has heard of, and the leader of that term if it is known. Maps
+//! and refusals carry *hints*, which name a term and its leader. Hints with a lower term are ignored.
 //!
-//! ```text
-//!   hint(term >= known) ──> leader known ──unreachable, or "not the leader"──> unknown: ask members[cursor], ...
-//! ```
+//! The router forgets a leader that is unreachable, or that denies being the leader. Without a known leader, the client
+//! asks the members in order, starting at a random member.
 //!
-//! A *forced recovery* lets a group continue without its quorum, and can discard entries of its log. Group 0 is the
-//! group that holds the cluster's metadata, from which the map is made.
+//! A *forced recovery* lets a group continue without its quorum, and can discard entries of its log. The map counts a
+//! group's forced recoveries in `incarnation`. Group 0 holds the cluster's metadata, from which the map is made.
 
 use core::cmp::Ordering;
 use margay_types::History;
@@ -64,8 +62,8 @@ impl Router {
         }
     }
 
-    /// Returns whether the group was deleted. Group ids ascend and are never reused. So a group is deleted if the map
-    /// lacks it, although its id or a higher id has been seen.
+    /// Returns whether the group was deleted. Group ids ascend and are never reused. So a group that the map lacks was
+    /// deleted if its id is at most `last_group`. A group with a higher id may be newer than the map.
     pub(crate) fn is_deleted(&self, group: GroupId) -> bool {
         let map = self.map();
         group <= self.last_group && map.is_some_and(|map| map.group(group).is_none())
@@ -89,14 +87,15 @@ impl Router {
         Some(SlotMap { map, slots })
     }
 
-    /// Installs a map unless it is older than the current map, and applies its leader hints. Returns whether it is
-    /// newer than the current map. Map versions keep growing even if a forced recovery has shortened the log of group
-    /// 0.
+    /// Installs a map and applies its leader hints, unless it is older than the current map. Returns whether it is
+    /// strictly newer, or is the first map.
+    ///
+    /// Map versions do not go back when a forced recovery shortens the log of group 0.
     pub(crate) fn install(&mut self, cluster_map: ClusterMap) -> bool {
         let map = &cluster_map.map;
         let known = self.map();
-        // Compare the histories before the versions. Nodes that a forced recovery has excluded may keep running, and
-        // may reach a higher version than the recovered group.
+        // Compare the histories of forced recoveries first, and then the versions. Nodes that a forced recovery has
+        // excluded may keep running, and may reach a higher version than the recovered group.
         let histories = self.history.as_ref().zip(cluster_map.history.as_ref());
         let by_history = histories.and_then(|(known, new)| known.partial_cmp(new));
         let order = known.map(|it| {
@@ -158,8 +157,8 @@ impl Router {
             route.leader = None;
         }
         let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
-        // Move on from a leader that the map lacks only if `asked` is set. `install` passes no `asked`, and applies the
-        // hints of a new map before it stores that map. Its hints may therefore name nodes that `self.map` still lacks.
+        // After a refusal, also move on to the next member if the map lacks the hinted leader. Do not do that for a
+        // hint from `install` (`asked` is `None`): the new map, which is not stored yet, may contain that leader.
         if route.leader.is_none() || (asked.is_some() && route.mapped_leader(map).is_none()) {
             route.pass_over(map, group, self.start, asked);
         }
@@ -174,8 +173,8 @@ impl Router {
         }
     }
 
-    /// Returns whether a map should be requested to learn the leader of `term`. Returns `true` at most once per term,
-    /// because the map may not name the leader either.
+    /// Returns whether the caller should request a map to learn the leader of `term`. Returns `true` at most once per
+    /// term, because the requested map may not name the leader either.
     pub(crate) fn claim_leader_lookup(&mut self, group: GroupId, term: Term) -> bool {
         let route = self.routes.entry(group).or_default();
         let is_known = term < route.term || (term == route.term && route.leader.is_some());
@@ -186,8 +185,8 @@ impl Router {
         is_new
     }
 
-    /// Called when a node is unreachable. Moves each route that points to the node on to the next member, because the
-    /// groups that the node led will soon elect another leader.
+    /// Called when a node is unreachable. Each route that points to the node moves on to the next member. If the node
+    /// was a leader, its group will soon elect another.
     pub(crate) fn on_unreachable(&mut self, node: NodeId) {
         let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
         for (group, route) in &mut self.routes {
@@ -211,7 +210,7 @@ impl Router {
         leader.or_else(|| route.member(Some(map), group, self.start))
     }
 
-    /// Returns whether the next request for a group would go to this shard of this node.
+    /// Returns whether the group has a route, and that route points to this shard of this node.
     pub(crate) fn is_routed_to(&self, group: GroupId, node: NodeId, shard: ShardId) -> bool {
         let target = |route: &Route| {
             route
@@ -352,7 +351,7 @@ mod tests {
         assert_eq!(router.target(GROUP), Some(node(3)));
     }
 
-    /// For example, a node that was away returns its old map. The client must not forget newer groups.
+    /// A node that was offline may return an outdated map. That must not make the client forget newer groups.
     #[test]
     fn a_map_that_is_older_is_not_taken() {
         let mut router = Router::new(0);

@@ -1,27 +1,28 @@
 //! Numbers the commands of one session, and keeps each command until it completes, because it may have to be resent.
 //!
+//! A command *completes* when its outcome is handed to the application. Until then it is *in flight*. Three numbers
+//! divide the commands:
+//!
 //! ```text
-//!        acknowledged_below                    send_from                 next
-//!               │ in flight: kept until answered   │                       │
-//!     ... done  │ answered · waiting · waiting ... │ not sent · not sent   │
+//!   completed │ sent, or already answered │ to be sent or resent │ not submitted yet
+//!             ^ acknowledged_below        ^ send_from            ^ next
 //! ```
 //!
-//! If a command is answered before earlier commands, its answer is held. So commands complete in program order. The
-//! group may discard the outputs below `acknowledged_below`, which therefore never passes a command whose output the
-//! application does not have yet.
+//! Commands complete in program order, so an answer that arrives early is held. The group may discard the outputs of
+//! the commands below `acknowledged_below`, because the application already has them.
 //!
 //! The leader accepts commands only in the order of their numbers, and a refused command does not use up its number. So
-//! a command that the group will never accept would block all later commands. It is replaced by a *skip*, a no-op with
-//! the same number. The answer shows which of the two was applied. `Skipped` means the skip. Any other result belongs
-//! to the original command, which had already been applied, unknown to the node that refused it.
+//! a command that the group will never accept would block all later commands. Such a command is replaced by a *skip*, a
+//! no-op with the same number. If the answer is `Skipped`, the skip was applied. Any other outcome belongs to the
+//! original command: an earlier transmission of it had been applied after all.
 //!
-//! The session begins a new *epoch* whenever it rebinds or resends. *Events* are numbered messages from the state
-//! machine to the session, and are delivered in order with the answers.
+//! The session begins a new *epoch* whenever it rebinds to a leader or resends. *Events* are numbered messages from the
+//! state machine to the session, and are delivered in order with the answers.
 //!
 //! Invariants:
 //! * `acknowledged_below <= send_from <= next`.
-//! * The payload of a number changes in two ways only: a command that is given up becomes a skip, and each transmission
-//!   carries the current `acknowledged_below`.
+//! * A stored payload changes in only two ways: it is replaced by a skip, or its header gets the current
+//!   `acknowledged_below` before a transmission.
 //! * A refusal applies to one transmission, so each command records the epoch of its last transmission.
 //! * Payload buffers are reused: after the warm-up, only large commands allocate.
 
@@ -52,7 +53,7 @@ struct InFlightCommand {
     payload: Vec<u8>,
     /// The epoch of the command's last transmission, or `None` if it was never sent.
     epoch: Option<u8>,
-    /// The number of transmissions that may have been applied, because no refusal has ruled that out.
+    /// The number of transmissions that may have been applied. A refusal that proves the opposite subtracts one.
     unrefused_sends: u32,
     /// The time at which to report that the command is still pending. It is `u64::MAX` after that report, or if there
     /// is no deadline.
@@ -116,6 +117,7 @@ impl Sequencer {
         self.in_flight.len()
     }
 
+    /// Returns the total size of the payloads in flight.
     pub(crate) const fn bytes(&self) -> usize {
         self.in_flight_bytes
     }
@@ -172,7 +174,7 @@ impl Sequencer {
             .map_or(0, |newest| newest.payload.len())
     }
 
-    /// Returns the number of uncompleted commands before `send_from`. Each of them has been sent, or already has its
+    /// Returns the number of commands in flight before `send_from`. Each of them has been sent, or already has its
     /// answer.
     pub(crate) const fn on_wire(&self) -> u64 {
         self.send_from - self.acknowledged_below
@@ -188,11 +190,12 @@ impl Sequencer {
         self.send_from <= sequence.number()
     }
 
-    /// Returns whether this command, which was refused for lack of space, blocks a later command that may free space.
+    /// Returns whether the command `sequence`, which was refused for lack of space, blocks a later command that may
+    /// free space. If so, the caller may replace it by a skip.
     ///
-    /// While the refused command has a deadline ahead, any later unanswered command counts. Otherwise only commands
-    /// with a different operation count. So a steady stream of identical writes without deadlines waits until the disk
-    /// has space again, instead of being skipped.
+    /// * If its deadline is still ahead, any later unanswered command counts as blocked.
+    /// * Otherwise only a later command with a different operation counts. So a stream of similar writes without
+    ///   deadlines waits for free space, instead of being skipped.
     pub(crate) fn blocks_later(&self, sequence: SequenceNumber) -> bool {
         let operation =
             |it: &InFlightCommand| CommandView::decode(&it.payload).ok().map(|it| it.operation);
@@ -269,9 +272,11 @@ impl Sequencer {
         self.send_from = self.acknowledged_below;
     }
 
-    /// Injects two deliberate bugs (mutants) that tests must detect, if they are enabled. Both misuse `next`, the
-    /// number that the leader expects when the session binds. The first assumes that earlier commands need no
-    /// resending. The second renumbers the unanswered commands from `next` on.
+    /// Injects two deliberate bugs (mutants), if a test has enabled them. `next` is the number that the leader expects
+    /// when the session binds.
+    ///
+    /// * `UnansweredNotRepeated` does not resend the commands before `next`.
+    /// * `RenumberedWhenBound` renumbers the commands in flight, starting at `next`.
     pub(crate) fn apply_bind_mutants(&mut self, session: SessionId, next: SequenceNumber) {
         if mutant::is(Mutant::UnansweredNotRepeated) {
             self.send_from = self.send_from.max(next.number());
@@ -290,7 +295,8 @@ impl Sequencer {
         }
     }
 
-    /// Returns the full sequence number whose low bits a response carries, or `None` if no such command is in flight.
+    /// Returns the sequence number of the command in flight whose low bits (`mask`) equal `low`, if there is one. A
+    /// response carries only these bits.
     pub(crate) fn in_flight_number(&self, low: u64, mask: u64) -> Option<SequenceNumber> {
         let distance = low.wrapping_sub(self.acknowledged_below) & mask;
         (distance < self.in_flight.len() as u64)
@@ -351,7 +357,7 @@ impl Sequencer {
         .then_some(oldest.events)
     }
 
-    /// Returns the log index of the oldest command, or zero if that command has no output.
+    /// Returns the log index at which the oldest command was applied, or zero unless that command is `Done`.
     pub(crate) fn index_of_oldest(&self) -> Index {
         match self.in_flight.front().map(|oldest| &oldest.state) {
             Some(CommandState::Done { index, .. }) => *index,
@@ -379,8 +385,8 @@ impl Sequencer {
         command.is_some_and(|it| matches!(it.state, CommandState::Skipping(_)))
     }
 
-    /// Records that the outcome of a command is final, without an output. If its skip was applied, the command
-    /// completes with the refusal that caused the skip.
+    /// Records a refusal that is the final outcome of a command. If the refusal is `Skipped`, a command that was
+    /// replaced by a skip completes with the reason for that skip instead.
     pub(crate) fn on_decided(&mut self, sequence: SequenceNumber, refusal: Refusal) {
         let Some(command) = self.get_mut(sequence) else {
             return;
@@ -467,8 +473,8 @@ impl Sequencer {
         Some((sequence, delivery))
     }
 
-    /// Reports each command whose deadline has passed, once. That includes a command whose answer has arrived but is
-    /// still held.
+    /// Calls `report` for each command whose deadline has passed, unless it was reported before. That includes a
+    /// command whose answer has arrived but is still held.
     pub(crate) fn take_overdue(&mut self, now_ns: u64, mut report: impl FnMut(SequenceNumber)) {
         let mut earliest = u64::MAX;
         for (number, command) in (self.acknowledged_below..).zip(&mut self.in_flight) {

@@ -1,21 +1,16 @@
 //! Holds the client's state of each session: its identity in the group, its binding, and its commands.
 //!
 //! A session numbers its commands so that each is applied once. It outlives connections, and can send commands only
-//! while it is *bound* to a connection to its group's leader:
-//!
-//! ```text
-//!            connection is ready           answer
-//!   Unbound ─────────────────────> Asked ──────────> Bound ──commands──>
-//!      ▲ │                           │                 │
-//!      │ └─ Waiting for a connection │                 │
-//!      └── not the leader, connection lost ────────────┘     expired, replaced, unknown ──> session lost
-//! ```
+//! while it is *bound* to a connection to its group's leader. To bind, it sends a *bind request*, which opens a new
+//! session or attaches an existing one. The session becomes unbound if the connection is lost, or the node is not the
+//! leader. It ends if the group reports it as expired, replaced or unknown.
 //!
 //! When a leader steps down, it refuses hundreds of commands in flight, and the session must react only to the first
-//! refusal. So each bind request and each resend begins a new *epoch*, which the requests carry. A refusal counts only
-//! if it answers the last transmission of its request, and only if that request is not going to be resent anyway.
+//! refusal. So each bind request and each resend begins a new *epoch*, which the requests carry. The session ignores
+//! the refusal of a transmission from an earlier epoch, if it has since resent the request or is about to.
 //!
-//! *Events* are numbered messages from the state machine to the session.
+//! *Events* are numbered messages from the state machine to the session. An *idempotency key* lets any client retry one
+//! command without applying it twice. Such a key is implemented as a *keyed* session, which those clients share.
 
 use super::space_shortage::SpaceShortage;
 use crate::protocol::keys::{ConnectionId, SessionKey};
@@ -37,7 +32,7 @@ pub(crate) enum Binding {
     Unbound,
     /// The session waits for a connection to become ready.
     Waiting,
-    /// An open or attach request was sent on this connection.
+    /// A bind request was sent on this connection.
     Asked(ConnectionId),
     /// Bound to this connection. The `Attachment` is the session's number on the connection.
     Bound(ConnectionId, Attachment),
@@ -58,7 +53,7 @@ pub(crate) enum CloseStage {
 pub(crate) struct Identity {
     /// The id of the session in its group.
     pub(crate) session: SessionId,
-    /// The group's recovery number, which changes with each forced recovery.
+    /// The group's recovery number. It changes whenever an operator forces the group to continue without its quorum.
     pub(crate) incarnation: u32,
 }
 
@@ -68,12 +63,13 @@ pub(crate) struct Session {
     pub(crate) group: GroupId,
     pub(crate) client: ClientId,
     pub(crate) timeout_ms: u32,
+    /// The identity, or `None` until the client learns that the session is open.
     pub(crate) identity: Option<Identity>,
-    /// The number of this attempt to open the session. It grows if the session of the previous attempt ended before the
-    /// client learned that it was open.
+    /// The number of this attempt to open the session. The client begins a new attempt if the session ended before the
+    /// answer to its open request arrived. In a keyed session, this holds a hash of the command instead.
     pub(crate) attempt: u64,
-    /// Whether the session's first command had been applied before this client opened the session. That can happen if
-    /// several clients use one idempotency key.
+    /// Whether the session's first command had been applied before this client opened the session. That can happen in a
+    /// keyed session.
     pub(crate) was_used: bool,
     /// When the session was bound.
     pub(crate) bound_ns: u64,
@@ -83,40 +79,44 @@ pub(crate) struct Session {
     /// Limits the commands on the wire.
     pub(crate) congestion: CongestionWindow,
     pub(crate) epoch: u8,
-    /// The session sends no commands before this time. A timer with another time is outdated.
+    /// The session sends no commands before this time. A session timer that was set for another time is outdated.
     pub(crate) paused_until_ns: Option<u64>,
     pub(crate) backoff: Backoff,
     /// The last refusal of a command since the session last made progress.
     pub(crate) obstacle: Option<Refusal>,
+    /// How long commands have been refused for lack of disk space.
     pub(crate) shortage: SpaceShortage,
     /// The number of redirects and resends since the session last made progress.
     pub(crate) redirects: u32,
-    /// The number of times that the session has moved to the next of the parallel connections to its shard.
+    /// Selects one of the parallel connections (*lanes*) to the leader's shard. It grows each time that the session
+    /// moves to the next lane.
     pub(crate) lane_offset: u32,
     /// The number of commands in flight that the group allows this session.
     pub(crate) window: u32,
     /// The highest log index that the session has seen.
     pub(crate) seen: Index,
-    /// The highest index of an answer to a query. An answer with a lower index is discarded. Such answers occur because
-    /// two replicas, for example an old and a new leader, can answer in any order.
+    /// The highest log index that an answer to a query has reflected. A later answer with a lower index is discarded.
+    /// That can occur because two replicas, for example an old and a new leader, can answer in any order.
     pub(crate) answered: Index,
     /// The number of the last event that was received. All earlier events were received too, or were reported as lost.
     pub(crate) events_received: u64,
-    /// The number of the last event that a command has acknowledged. The command carries the acknowledgement into the
-    /// log.
+    /// The number of the last event whose acknowledgement was attached to a command. That is how an acknowledgement
+    /// gets into the group's log.
     pub(crate) events_logged: u64,
     /// The number of times that the session has subscribed to its events. Events are sent through the newest
     /// subscription.
     pub(crate) listen_count: u32,
+    /// What the group does if the session cannot keep up with its events.
     pub(crate) overflow: Overflow,
     pub(crate) inbox: Inbox,
     /// The index of the last log entry whose events may have been lost before they reached the client.
     pub(crate) lost: Index,
-    /// The value of `events_received` when a gap in the events last made the session subscribe again. It prevents a
-    /// second subscription for the same gap.
+    /// The value of `events_received` when the session last subscribed again because events were missing. This prevents
+    /// a second subscription for the same gap.
     pub(crate) gap_at: Option<u64>,
     /// The binding to a replica for reading. It is `None` if the session is meant to read from the leader.
     pub(crate) reading: Option<Box<ReadBinding>>,
+    /// Tracks when the group last confirmed that the session is open. It is `None` if the session uses no renewals.
     pub(crate) renewals: Option<Box<Renewals>>,
 }
 
@@ -166,13 +166,13 @@ impl Session {
         }
     }
 
-    /// Returns whether the session represents an idempotency key. Several clients may share such a session.
+    /// Returns whether the session implements an idempotency key.
     pub(crate) const fn is_keyed(&self) -> bool {
         margay_machine::Open::is_keyed(self.attempt)
     }
 
-    /// Returns the sequence number below which the group may discard outputs. The output of an idempotency key is never
-    /// released, because the next client needs it.
+    /// Returns the sequence number below which the group may discard outputs. A keyed session never allows that,
+    /// because the next client with the same key needs the output.
     pub(crate) const fn releases_below(&self) -> SequenceNumber {
         match self.is_keyed() {
             true => SequenceNumber::new(1),
@@ -194,8 +194,8 @@ impl Session {
         self.reading.as_ref()?.connection()
     }
 
-    /// Begins a new epoch, so that refusals of earlier transmissions are ignored. That includes a refusal of the close
-    /// request, which must therefore be sent again.
+    /// Begins a new epoch, so that refusals of earlier transmissions are ignored. If a close request is in flight, its
+    /// refusal would be ignored too, so it must be sent again.
     pub(crate) const fn begin_epoch(&mut self) {
         self.epoch = self.epoch.wrapping_add(1);
         if matches!(self.closing, CloseStage::Asked) {
@@ -203,7 +203,7 @@ impl Session {
         }
     }
 
-    /// Resets the backoff and the count of redirects after a success.
+    /// Resets the state of retries after a success.
     pub(crate) const fn on_progress(&mut self) {
         self.backoff.reset();
         self.obstacle = None;
@@ -229,8 +229,8 @@ impl Session {
         self.paused_until_ns.is_some_and(|due_ns| due_ns > now_ns)
     }
 
-    /// Returns whether the session has a command or its close request to send, and its own state allows that. The
-    /// session may still have to wait for its turn at an overloaded leader.
+    /// Returns whether the session is bound, is not paused, and may send a command or its close request. It may still
+    /// have to wait for its turn at an overloaded leader.
     pub(crate) fn can_send(&self, now_ns: u64) -> bool {
         let has_command =
             self.sequencer.has_unsent() && self.congestion.has_capacity(self.sequencer.on_wire());
@@ -253,6 +253,7 @@ impl Session {
 /// The sessions of a client, by slot.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
+    /// For each slot, its generation (the number of times that it was freed), and its session.
     slots: Vec<(u32, Option<Session>)>,
     free: Vec<u32>,
 }
@@ -281,7 +282,7 @@ impl Sessions {
         session.as_ref().filter(|_| *generation == key.generation)
     }
 
-    /// Returns the key of the session in a slot, if the bits `mask` of its generation equal `low`.
+    /// Returns the key of the session in `slot`, if the low bits of its generation (selected by `mask`) equal `low`.
     pub(crate) fn key(&self, slot: u32, low: u32, mask: u32) -> Option<SessionKey> {
         let (generation, session) = self.slots.get(slot as usize)?;
         let matches = session.is_some() && generation & mask == low;

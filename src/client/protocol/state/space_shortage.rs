@@ -3,14 +3,16 @@
 //! If a shortage lasts, the client may give up a refused command, so that the session's later commands can proceed and
 //! perhaps free space.
 
-/// A shortage counts as lasting only after this time. A server's log is full for a moment while it reuses a segment
-/// file, and no command should be given up for that.
+/// A shortage counts as lasting only after this time. A server's log can be full for a moment while the server recycles
+/// a log file, and no command should be given up for that.
 const GRACE_NS: u64 = 1_000_000_000;
 /// A refusal that comes this long after the previous refusal begins a new shortage.
 const RESET_AFTER_NS: u64 = 5_000_000_000;
 
-/// The times of the first and the last refusal of the current shortage. A command that succeeds does not end the
-/// shortage, because it may be a deletion, which a full group still accepts.
+/// The times of the first and the last refusal of the current shortage.
+///
+/// A successful command does not end the shortage. It may have been a deletion, which a group accepts even without
+/// space.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SpaceShortage(Option<(u64, u64)>);
 
@@ -26,6 +28,7 @@ impl SpaceShortage {
             .is_some_and(|since_ns| now_ns - since_ns >= GRACE_NS)
     }
 
+    /// Returns when the current shortage began, or `None` if there was no recent refusal.
     fn began_ns(self, now_ns: u64) -> Option<u64> {
         self.0
             .filter(|(_, last_ns)| now_ns - last_ns < RESET_AFTER_NS)

@@ -7,7 +7,7 @@ use margay_types::GroupId;
 /// is still needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
-    /// The pause of a session ends.
+    /// A session's pause before a retry ends.
     Session(SessionKey),
     /// A session asks the leader to confirm that it is still open.
     Renewal(SessionKey),
@@ -17,7 +17,8 @@ pub(crate) enum Timer {
     Reader(SessionKey),
     /// The first queries of a session stop waiting for a replica to read from, and go to the leader.
     Hold(SessionKey),
-    /// The backoff of the link (the connection slot) with this number ends, so it may be dialed again.
+    /// The link with this number has finished its backoff, and may be dialed again. A link is the client's state for
+    /// one destination.
     Dial(u32),
     /// Checks whether a connection is silent.
     Silence(ConnectionId),
@@ -25,11 +26,11 @@ pub(crate) enum Timer {
     KeepAlive(ConnectionId),
     /// The next request for the cluster's map may be sent, or the last request has timed out.
     Map,
-    /// Checks that the client is connected to enough nodes, and that its map is not too old.
+    /// Checks that the client is connected to enough nodes, and that its map of the cluster is not too old.
     Contacts,
-    /// Checks whether a dial of a node's own address is still pending, in order to try another address.
+    /// If the dial of a node's address in the map is still pending, the client tries another address.
     SlowDial(ConnectionId),
-    /// Sends the queries whose group was missing from the map.
+    /// Retries the queries whose group was missing from the map.
     Queries,
     /// A few more commands may be sent to the overloaded leader of a group.
     TopUp(GroupId),
